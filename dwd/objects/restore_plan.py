@@ -186,8 +186,11 @@ class _KeyPlan:
         scope, rewind, row, version = self._scope, self._rewind, entry.object, read_version(entry)
         if entry.removed < scope.since or scope.entry not in {None, entry.id}:
             return None
-        if entry.removed > scope.through:  # the key must not return to anything older
-            rewind.add(version, undoes_write=False, undoes_removal=True)
+        if entry.removed > scope.through:  # it counts as present, so the key returns to nothing older
+            is_passed = row.marker and self._undoes_marker(row)  # a resumed job may itself have removed it
+            rewind.add(version, undoes_write=is_passed, undoes_removal=True)
+            if is_passed:
+                self._marker = row.modified
             return None
         is_back = entry.restored and self._is_versioned
         step = Step(Outcome.RESTORED_BEFORE if is_back else Outcome.SUPERSEDED, row, entry.removed, entry, self._latest)
@@ -233,7 +236,7 @@ class _KeyPlan:
         if latest is None or latest.marker:
             return Outcome.RESTORED
         is_displaced = source and not scope.entry  # a restore or an undo has chosen the object over this one
-        if source == row.modified or (is_displaced and scope.replaces):
+        if row.modified in {source, latest.modified} or (is_displaced and scope.replaces):
             return Outcome.RESTORED_BEFORE
         return Outcome.RESTORED if scope.replaces and latest.modified <= scope.through else Outcome.KEY_EXISTS
 

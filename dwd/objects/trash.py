@@ -84,7 +84,8 @@ async def restore_entry(
             trashed=TrashSource(created=now.created, entry=entry.id, in_place=in_place),
             headers=add_writer(encode_without_writer(headers), writer),
             precondition=precondition,
-            versioning=now.versioning,
+            # As a null version, the copy would destroy a noncurrent one, which the precondition does not cover.
+            versioning=Versioning.ENABLED if now.versioning is Versioning.SUSPENDED else now.versioning,
             lock=lock_for(context, now, old.key, headers),
             reservation=reservation,
         )

@@ -33,9 +33,10 @@ from dwd.meta.core.shard.trash.commands import DropTrash, ListTrash
 from dwd.meta.trash.client import Trash
 from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Interface, Request
-from dwd.objects import restore_plan
+from dwd.objects import restore_plan, restore_steps
+from dwd.objects.access.actions import Action
 from dwd.objects.authentication import Credential
-from dwd.objects.authorisation import load_bucket_access
+from dwd.objects.authorisation import BucketAccess, load_bucket_access
 from dwd.objects.bodies import GivenBody
 from dwd.objects.context import version_id
 from dwd.objects.core.headers import DEFAULT
@@ -223,6 +224,56 @@ async def test_deleted_bucket_returns_with_its_history(store):
     assert (await store.run_job("restore", since=since)).startswith("6 entries: 5 already restored, 1 skipped")
     assert [(row.key, row.version) for row in await store.list_rows()] == [(row.key, row.version) for row in rows]
     assert await store.read_all() == {"a": b"2"}
+
+
+async def destroy_noncurrent_null_version(store):
+    """Leaves the key with a null marker, a version behind it, and the former null version in the trash."""
+    await store.write("a", b"first")
+    await store.objects.set_versioning(OWNER, "photos", Versioning.ENABLED, deadline=soon())
+    await store.write("a", b"second!")
+    await store.objects.set_versioning(OWNER, "photos", Versioning.SUSPENDED, deadline=soon())
+    await store.write("a", None)
+
+
+@pytest.mark.parametrize("step", ["remove_obstacle", "restore_entry"])
+async def test_resumed_restore_returns_the_null_version_whose_marker_it_has_removed(store, monkeypatch, step):
+    await destroy_noncurrent_null_version(store)
+    run_step = getattr(restore_steps, step)
+
+    async def lose_answer(*arguments, **options):
+        monkeypatch.setattr(restore_steps, step, run_step)
+        await run_step(*arguments, **options)
+        raise Unavailable("test.lost", "the answer got lost")
+
+    monkeypatch.setattr(restore_steps, step, lose_answer)
+    await store.run_job("restore")
+    assert [row.size for row in await store.list_rows()] == [7, 7, 5]
+
+
+@pytest.mark.parametrize("may_delete", [False, True])
+async def test_users_restore_removes_a_marker_only_with_the_right_to_delete_versions(store, monkeypatch, may_delete):
+    await destroy_noncurrent_null_version(store)
+    decide = BucketAccess.decide
+
+    def decide_without_deletions(access, action, *arguments, **options):
+        if action is Action.DELETE_OBJECT and not may_delete:
+            return SimpleNamespace(allowed=False)
+        return decide(access, action, *arguments, **options)
+
+    monkeypatch.setattr(BucketAccess, "decide", decide_without_deletions)
+    await submit_until_done(sign_in(store))
+    assert [row.size for row in await store.list_rows()] == ([7, 7, 5] if may_delete else [7, 0, 7])
+
+
+async def test_restore_replaces_no_noncurrent_null_version_while_versioning_is_suspended(store):
+    await store.write("a", b"old", b"noncurrent")
+    await store.objects.set_versioning(OWNER, "photos", Versioning.ENABLED, deadline=soon())
+    await store.write("a", None)
+    await store.objects.set_versioning(OWNER, "photos", Versioning.SUSPENDED, deadline=soon())
+    (entry,) = await store.list_entries()
+    for _ in range(2):
+        await store.run_job("restore", prefix="a", exact="true", entry=entry.id)
+        assert [row.size for row in await store.list_rows()] == [3, 0, 10]
 
 
 def sign_in(store, user="ann", access_key="", prefix=""):

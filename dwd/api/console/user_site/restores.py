@@ -92,6 +92,12 @@ def may_restore(access: BucketAccess, row: ObjectRow, removed: Stamp) -> bool:
     return reading.allowed and may_upload(access, row.key)
 
 
+def may_apply(access: BucketAccess, step: Step) -> bool:
+    if (marker := step.obstacle) and not access.decide(Action.DELETE_OBJECT, marker.key, version="null").allowed:
+        return False
+    return may_restore(access, step.row, step.removed)
+
+
 def is_listable(access: BucketAccess, prefix: str, key: str) -> bool:
     return (
         "/" not in key[len(prefix) :] or access.decide(Action.LIST_BUCKET, None, said={"s3:prefix": (prefix,)}).allowed
@@ -99,7 +105,7 @@ def is_listable(access: BucketAccess, prefix: str, key: str) -> bool:
 
 
 def is_offered(access: BucketAccess, prefix: str, step: Step) -> bool:
-    return is_listable(access, prefix, step.row.key) and may_restore(access, step.row, step.removed)
+    return is_listable(access, prefix, step.row.key) and may_apply(access, step)
 
 
 def describe_request(origin: Request, bucket: str, key: str) -> Request:

@@ -23,6 +23,7 @@ from dwd.api.console.user_site.restores import (
     describe_request,
     is_listable,
     is_offered,
+    may_apply,
     may_restore,
     summarize_for_user,
 )
@@ -195,7 +196,7 @@ async def _restore_file(view: UserView, form: Arguments, *, replaces: bool) -> D
         entry=target.entry,
         replaces=replaces,
     )
-    steps, _ = await preview(node.meta, node.clock, scope, lambda step: may_restore(access, step.row, step.removed))
+    steps, _ = await preview(node.meta, node.clock, scope, partial(may_apply, access))
     run = partial(apply_as_user, view.services.objects, view.middleware, view.incoming.request, access)
     for _, error in await run_steps(view.services.objects, steps, run, result):
         raise error
