@@ -1218,16 +1218,6 @@ groups:
       severity: warning
     annotations:
       summary: The trash of bucket {{ $labels.bucket }} is dropping recent deletions to free space
-      description: A disk is short of space, and the bucket's trash reaches back far less than in the last two days. While a metadata disk is full, it takes no new deletions. Those deletions can no longer be undone from the trash.
+      description: A disk is short of space, and the bucket's trash reaches back far less than in the last two days. While a metadata disk is full, it takes no new deletions. Or the bucket is a deleted one, and the control group has no room for so many. Those deletions can no longer be undone from the trash.
       command: dwctl trash list
       runbook: docs/nodes.md#space-and-the-trash
-  - alert: TrashThinned
-    expr: max by (cluster, bucket) (dwd_trash_thinning) > 0
-    keep_firing_for: 10m
-    labels:
-      severity: info
-    annotations:
-      summary: The trash of bucket {{ $labels.bucket }} keeps only some states of often rewritten keys
-      description: Within the last hour, a key was rewritten more often than the trash keeps states for it. The key's last states can return, as can the one before each writer's first change. Others may not.
-      command: dwctl trash list {{ $labels.bucket }} --since 1h
-      runbook: docs/trash.md#the-trash
