@@ -42,7 +42,8 @@ DEAD_SHARE = 0.15
 TIGHT_BYTES = 8 * GIB
 """The room below which a disk is measured more often."""
 TIGHT_SECONDS, ROOMY_SECONDS = 1.0, 5.0
-SECONDS_PER_BUCKET = 0.002
+SECONDS_PER_BUCKET, SHORT_SECONDS_PER_BUCKET = 0.002, 0.0002
+"""Each bucket with a trash lengthens the pause, because a pass reads it. Less so while a disk is short of space."""
 QUIET_SECONDS = 15.0
 """How often an idle node with a trash checks whether another program fills its disks."""
 REMOTE_SECONDS = 600.0
@@ -104,7 +105,9 @@ class TrashSpaceWorker:
         await self.losses.record_events()
         is_tight = self._is_short or any(space.room < TIGHT_BYTES for space in spaces.values())
         pause = TIGHT_SECONDS if is_tight else ROOMY_SECONDS
-        self.idle_seconds = pause + SECONDS_PER_BUCKET * len(self._survey.list_totals())
+        is_urgent = self._is_short or self._headrooms[METADATA].is_waiting
+        per_bucket = SHORT_SECONDS_PER_BUCKET if is_urgent else SECONDS_PER_BUCKET
+        self.idle_seconds = pause + per_bucket * len(self._survey.list_totals())
         return Progress.BUSY if has_more else Progress.IDLE
 
     async def _evict_rows(self, space: DiskSpace, excess: int) -> None:

@@ -557,6 +557,15 @@ async def test_deleted_bucket_stays_while_another_owner_deletes_too_many(
     assert [event.about for event in events] == [(subjects.bucket("test0"),), (subjects.bucket("test1"),)]
 
 
+async def test_many_deleted_buckets_do_not_hold_up_a_disk_that_is_short(site: Site, monkeypatch) -> None:
+    await site.fill_trash()
+    worker = await site.start()
+    (total, *_), site.free = worker._survey.list_totals(), 1
+    monkeypatch.setattr(worker._survey, "list_totals", lambda: [total] * (buckets.RECORDS_KEPT // 2))
+    await settle(worker)
+    assert worker.idle_seconds < 10
+
+
 def test_status_counts_as_free_only_what_clients_can_write() -> None:
     info = pb.DeviceInfo(id="1", free_bytes=30, reserve_bytes=20, dead_bytes=5)
     assert protection._divide_free_space({DEVICE: info}) == {DEVICE: 15}
