@@ -246,6 +246,29 @@ def test_edits_are_held_back_and_what_servers_format_anew_is_not(node, open_targ
             assert list_differences(node, target.job) == expected, target.name
 
 
+def test_retagged_copy_keeps_its_class_encryption_and_lock(node, open_targets) -> None:
+    (target,) = open_targets("minio")
+    there, tags = target.s3, [{"Key": "scan", "Value": "clean"}]
+    there.delete_bucket(Bucket=target.bucket)
+    there.create_bucket(Bucket=target.bucket, ObjectLockEnabledForBucket=True)
+    place = {"Bucket": target.bucket, "Key": "k"}
+    stored = {"StorageClass": "REDUCED_REDUNDANCY", "ServerSideEncryption": "aws:kms"}
+    stored |= {"ObjectLockLegalHoldStatus": "ON", "ObjectLockMode": "GOVERNANCE"}
+    with node.daemon() as daemon:
+        node.wait_ready(daemon)
+        here = client_at(node.s3_settings(), f"http://{node.s3}")
+        here.create_bucket(Bucket="data")
+        here.put_object(Bucket="data", Key="k", Body=b"small")
+        start_mirror(node, target)
+        wait_for_health(node, "in sync")
+        copied = {"Metadata": there.head_object(**place)["Metadata"], "ContentType": NO_TYPE}
+        there.put_object(**place, **copied, **stored, Body=b"small", ObjectLockRetainUntilDate="2100-01-01")
+        here.put_object_tagging(Bucket="data", Key="k", Tagging={"TagSet": tags})
+        until("the tag arrives", lambda: _has_tags(target, "k", tags))
+        assert there.head_object(**place).items() >= stored.items()
+        assert list_differences(node, target.job) == {}
+
+
 def _has_tags(target: Target, key: str, tags: list[dict[str, str]]) -> bool:
     return target.s3.get_object_tagging(Bucket=target.bucket, Key=key)["TagSet"] == tags
 

@@ -35,6 +35,7 @@ from dwd.objects.s3client.core.object_facts import (
     is_decompressed,
     parse_object_size,
     parse_remote_object,
+    select_storage_headers,
     uses_sse_c_or_kms,
 )
 from dwd.objects.s3client.core.paging import LoopGuard
@@ -329,8 +330,10 @@ class HttpBucket:
         """Copies the object onto itself. The conditions cover the start of that copy, and its end if the server can."""
         unchanged = Precondition(if_match=(old.etag,))
         feature = choose_condition_feature(unchanged, await self.probe_features(old.key))
+        stored = (await self.executor.ask(Request(method="HEAD", key=old.key))).headers
         request_headers = {
             **await self._build_headers(old.key, headers),
+            **select_storage_headers(stored, self._clock.unix_ms()),
             **(conditional_headers(unchanged, feature) if feature else {}),
             "x-amz-copy-source": quote(f"/{self.name}/{old.key}"),
             "x-amz-copy-source-if-match": answers.quote_etag(old.etag),

@@ -169,7 +169,7 @@ class RemoteBucket(Protocol):
     async def rewrite(self, old: RemoteObject, headers: ObjectHeaders) -> None:
         """Has the server write an object of at most 5 GiB again, with these headers and tags.
 
-        Raises Conflict remote.changed if its ETag has changed.
+        It keeps its storage class, encryption and lock. Raises Conflict remote.changed if its ETag has changed.
         """
         ...
 

@@ -157,9 +157,11 @@ class _Probe:
         plain = await self._read_headers()
         stored_type = plain.get("content-type", NO_TYPE)
         unkept = await self._find_unkept(_COMMON_HEADERS) | await self._find_unkept(_REDIRECT)
+        defaults = {name: plain[name] for name in SYSTEM_HEADERS if name in plain}
+        varying = {name for name, value in defaults.items() if name == "expires" or PROBE_NAME in value}
         return HeaderHandling(
-            unkept=frozenset(unkept | (plain.keys() & {"expires"})),  # a default for it moves with the time
-            defaults={name: plain[name] for name in SYSTEM_HEADERS if name in plain},
+            unkept=frozenset(unkept | varying),  # those defaults depend on the time or on the key
+            defaults=defaults,
             guessed_type="" if stored_type == NO_TYPE else stored_type,
             keeps_odd_expires=not await self._find_unkept({"expires": "0"}),
         )

@@ -30,7 +30,7 @@ from dwd.objects.core.ranges import ByteRange
 from dwd.objects.encryption import KmsOptions
 from dwd.objects.s3client.ports import RemoteBucket, RemoteObject, RemoteReader
 from dwd.objects.transfer.core.comparison import MARK, build_copy_headers
-from dwd.objects.transfer.core.marks import Marking, add_mark
+from dwd.objects.transfer.core.marks import TAGS, Marking, add_mark, read_digests
 from dwd.objects.transfer.core.part_sizes import choose_part_bytes, etag_part_count, fits_part_count, split_into_parts
 from dwd.objects.transfer.core.progress import OpenUpload, upload_name
 from dwd.objects.transfer.lookup import confirm_tags
@@ -154,7 +154,8 @@ class Copier:
             await self.copy_tags(copy, tags)
             return
         await self._require_tags_kept(copy.key)
-        if not (REWRITE_BYTES_MIN <= wanted.size <= PUT_BYTES_MAX and await self._try_rewrite(wanted, copy)):
+        should_rewrite = wanted.size >= REWRITE_BYTES_MIN or copy.headers.lock is not None
+        if not (should_rewrite and wanted.size <= PUT_BYTES_MAX and await self._try_rewrite(wanted, copy)):
             await self.copy(wanted, copy)
 
     async def _try_rewrite(self, wanted: RemoteObject, copy: RemoteObject) -> bool:
@@ -259,7 +260,10 @@ class Copier:
         original = await self._source.find(key)
         if original is not None and original.headers.tags:
             copy = await self._target.find(key)
-            if copy is not None and copy.etag == etag and not copy.headers.tags:
+            if copy is None or copy.etag != etag or copy.headers.tags:
+                return
+            # Tags that the source got during the upload would contradict the mark. They arrive as a change.
+            if copy.tag_history is not None or read_digests(copy).get(TAGS) != "":
                 await self.copy_tags(copy, original.headers.tags)
 
     async def _resume_or_begin_upload(

@@ -37,6 +37,8 @@ SYSTEM_HEADERS = (
 _USER_PREFIX = "x-amz-meta-"
 _OWN_KEY = ("x-amz-server-side-encryption-customer-algorithm", "x-amz-server-side-encryption-aws-kms-key-id")
 """These headers mark SSE-C and SSE-KMS objects, whose ETag is not their MD5."""
+_STORAGE = ("x-amz-storage-class", ENCRYPTION, f"{ENCRYPTION}-aws-kms-key-id", f"{ENCRYPTION}-bucket-key-enabled")
+_RETENTION = ("x-amz-object-lock-mode", "x-amz-object-lock-retain-until-date")
 
 
 def parse_remote_object(key: str, headers: Mapping[str, str]) -> RemoteObject:
@@ -133,6 +135,17 @@ def build_metadata_headers(said: ObjectHeaders) -> dict[str, str]:
         **said.system,
         **{_USER_PREFIX + name: value for name, value in said.user.items()},
     }
+
+
+def select_storage_headers(stored: Mapping[str, str], now_ms: int) -> dict[str, str]:
+    """Returns the request headers that give a server-side copy the class, encryption and lock of a HEAD response.
+
+    Source: AWS CopyObject, which carries over none of these, but does keep the checksum's algorithm.
+    """
+    lock = _parse_lock(stored)
+    retention = _RETENTION if lock and lock.until_unix_ms > now_ms else ()  # servers refuse a date in the past
+    hold = ("x-amz-object-lock-legal-hold",) if lock and lock.hold else ()
+    return {name: stored[name] for name in (*_STORAGE, *retention, *hold) if name in stored}
 
 
 def _parse_lock(headers: Mapping[str, str]) -> Lock | None:

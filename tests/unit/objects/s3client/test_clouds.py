@@ -79,3 +79,29 @@ async def test_tags_are_asked_for_when_only_the_counterpart_shows_some() -> None
             {"a": "b"},
             {},
         ]
+
+
+@pytest.mark.parametrize("year", [2000, 2100])
+async def test_rewrite_keeps_the_class_the_key_and_a_lock_that_has_not_expired(year) -> None:
+    kept = {
+        "x-amz-storage-class": "STANDARD_IA",
+        "x-amz-server-side-encryption": "aws:kms",
+        "x-amz-server-side-encryption-aws-kms-key-id": "theirs",
+        "x-amz-object-lock-legal-hold": "ON",
+    }
+    retention = {
+        "x-amz-object-lock-mode": "COMPLIANCE",
+        "x-amz-object-lock-retain-until-date": f"{year}-01-01T00:00:00Z",
+    }
+    answers = [Scripted(headers=kept | retention), Scripted(body=b"<CopyObjectResult></CopyObjectResult>")]
+    async with scripted(answers) as (bucket, seen):
+        await bucket.rewrite(RemoteObject(key="k", size=1, etag="e", modified_unix_ms=0), ObjectHeaders())
+    sent = {name: seen[-1].headers[name] for name in kept | retention if name in seen[-1].headers}
+    assert sent == (kept | retention if year == 2100 else kept)
+
+
+async def test_default_header_that_names_the_key_is_not_expected_of_other_keys() -> None:
+    named = Scripted(headers={**STORED.headers, "content-disposition": 'inline; filename=".dwd-probe-1.png"'})
+    kept = Scripted(headers={**STORED.headers, "content-disposition": "inline"})
+    async with scripted([STORED, STORED, named, kept], store=MemoryFeatures()) as (bucket, _):
+        assert "content-disposition" in (await bucket.probe_headers("k")).unkept
