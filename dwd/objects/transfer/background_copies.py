@@ -5,12 +5,14 @@ Invariants:
   when the copy has ended, or at once if it has yet to start.
 * `find_oldest_point` precedes every change whose copy is unfinished. The mirror's saved positions and its lag never
   pass that point, so another runner reads those changes again.
+* A moved object is deleted under its old key only after its copy has ended. The target would otherwise lack both.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection, Iterator
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from enum import Enum, auto
@@ -18,6 +20,7 @@ from enum import Enum, auto
 from dwd.base.frozen import frozen
 from dwd.base.units import MIB
 from dwd.objects.transfer.change_feed import Positions
+from dwd.objects.transfer.core.comparison import read_source_etag
 from dwd.objects.transfer.core.progress import FailedObject
 from dwd.objects.transfer.differences import Mismatch
 
@@ -59,6 +62,8 @@ class BackgroundCopy:
     outcome: Outcome | None = None
     changed_since: FeedPoint | None = None
     """The point before the first change of its key since it started."""
+    moved_from: str = ""
+    """A key with the same contents, whose deletion waits for this copy."""
 
     @property
     def is_for_check(self) -> bool:
@@ -81,6 +86,15 @@ class BackgroundCopies:
         return self._copies.keys()
 
     @property
+    def moved_keys(self) -> set[str]:
+        """The keys whose deletions wait for a copy."""
+        return {copy.moved_from for copy in self._copies.values() if copy.moved_from}
+
+    def count_new_objects(self) -> int:
+        """Returns how many objects the source has gained that have yet to arrive."""
+        return sum(copy.due.target is None and not copy.is_for_check for copy in self._copies.values())
+
+    @property
     def is_full(self) -> bool:
         return len(self._copies) >= COPIES_MAX
 
@@ -97,25 +111,61 @@ class BackgroundCopies:
 
         copy.task = self._tasks.create_task(run())
 
+    def postpone_moves(self, deletions: Sequence[Mismatch]) -> list[Mismatch]:
+        """Returns the deletions that may happen now. Each copy makes at most one wait, which has its contents."""
+        if not deletions:
+            return []
+        free: defaultdict[str, list[BackgroundCopy]] = defaultdict(list)
+        for copy in self._copies.values():
+            if copy.due.source and not copy.moved_from:
+                free[copy.due.source.etag].append(copy)
+        moved = self.moved_keys
+        for item in deletions:
+            if item.target and item.key not in moved and (copies := free[read_source_etag(item.target)]):
+                copy = copies.pop()
+                copy.moved_from = item.key
+                copy.since = min(copy.since, self._inherited.get(item.key, self.point), key=_get_number)
+                moved.add(item.key)
+        return [item for item in deletions if item.key not in moved]
+
+    def compare_all_again(self) -> None:
+        """Has each key compared again after its copy, because changes may have been missed."""
+        for copy in self._copies.values():
+            copy.changed_since = copy.changed_since or self.point
+
+    async def interrupt_all(self) -> None:
+        """Ends the unfinished copies. Their keys are then compared again."""
+        if tasks := [copy.task for copy in self._copies.values() if copy.task and copy.task.cancel()]:
+            _ = await asyncio.wait(tasks)
+        for copy in self._copies.values():
+            copy.has_started, copy.outcome = True, copy.outcome or False
+
     @contextmanager
     def release(self, changed: Collection[str]) -> Iterator[set[str]]:
-        """Yields those of the changed keys that the mirror may handle now. Their waiting copies are cancelled."""
+        """Yields the keys that the mirror may handle now. The waiting copies of changed keys are cancelled."""
+        keys = set(changed)
         for copy in [self._copies[key] for key in changed if key in self._copies]:
             if copy.has_started:
                 copy.changed_since = copy.changed_since or self.point
             elif copy.task is not None:
                 _ = copy.task.cancel()
-                self._inherited[copy.due.key] = self._copies.pop(copy.due.key).since
-        yield {key for key in changed if key not in self._copies}
+                keys.update(self._remove(copy, copy.since))
+        yield keys - self._copies.keys()
         self._inherited.clear()
 
     def pop_ended(self) -> list[BackgroundCopy]:
         """Returns the copies that have ended. Those that must be compared again go through `release` next."""
         ended = [copy for copy in self._copies.values() if copy.outcome is not None]
         for copy in ended:
-            self._inherited[copy.due.key] = (copy.outcome is True and copy.changed_since) or copy.since
-            del self._copies[copy.due.key]
+            _ = self._remove(copy, (copy.outcome is True and copy.changed_since) or copy.since)
         return ended
+
+    def _remove(self, copy: BackgroundCopy, since: FeedPoint) -> list[str]:
+        """Returns the key whose deletion has waited for the copy, if any."""
+        del self._copies[copy.due.key]
+        moved = [copy.moved_from] if copy.moved_from else []
+        self._inherited |= {copy.due.key: since} | dict.fromkeys(moved, copy.since)
+        return moved
 
     async def wait_for_check(self, seconds: float) -> bool:
         """Waits at most this long for the copies of the check. Returns False if `pop_ended` has returned them all."""
@@ -124,4 +174,8 @@ class BackgroundCopies:
         return bool(tasks)
 
     def find_oldest_point(self) -> FeedPoint | None:
-        return min((copy.since for copy in self._copies.values()), key=lambda point: point.number, default=None)
+        return min((copy.since for copy in self._copies.values()), key=_get_number, default=None)
+
+
+def _get_number(point: FeedPoint) -> int:
+    return point.number

@@ -175,8 +175,8 @@ class Follower:
             await self._job.report(cursor=encode_status(self._status))
 
     def _has_lost_most(self, deletions: int) -> bool:
-        peak = self._state.objects_peak
-        return peak >= MASS_OBJECTS_MIN and 2 * (self._state.objects - deletions) < peak
+        peak, objects = self._state.objects_peak, self._state.objects + self._background.count_new_objects()
+        return peak >= MASS_OBJECTS_MIN and 2 * (objects - deletions) < peak
 
     async def _allow_deletions(self) -> None:
         if objection := await self.find_objection(0):
@@ -201,6 +201,7 @@ class Follower:
             self._skip_to(end)
 
     def _skip_to(self, end: Positions) -> None:
+        self._background.compare_all_again()  # the check passes over their keys
         self._advance(end)
         self._state = replace(self._state, has_gap=True)
         self._request_check()
@@ -246,6 +247,8 @@ class Follower:
             key, self._reported_ms = copy.due.key, 0
             if copy.outcome is True and copy.due.target is None and not copy.is_for_check:
                 self.count_objects(1)
+            if copy.moved_from:
+                repeated.append(copy.moved_from)
             if copy.changed_since or copy.outcome is False:
                 repeated.append(key)
             elif isinstance(copy.outcome, FailedObject):
@@ -287,8 +290,9 @@ class Follower:
                 self._seen.discard(key)
             await self._look_for_witness(keys)
             await used.sync_keys(keys, refills=refills)
+        unfinished = {*self._background.keys, *self._background.moved_keys}
         for entry in were_pending:
-            if entry.key in self._background.keys:  # the feed would not bring it again
+            if entry.key in unfinished:  # the feed would not bring it again
                 self.add_pending(entry.key, entry.cause, entry.why)
         self._note_overflow(unlisted)
         self._reported_ms = 0
@@ -320,9 +324,9 @@ class Follower:
 
     async def _begin_check(self) -> None:
         state, now_ms = self._state, self._now()
+        begins_digests = not self._spec.versions and await self._prepare_digests()
         if not self._spec.versions:
-            is_due = not self._spec.outward and now_ms - state.thorough_ms >= THOROUGH_MS
-            is_due |= self._records.marks_all_copies() and not (await self.load_history()).digests_from_ms
+            is_due = begins_digests or (not self._spec.outward and now_ms - state.thorough_ms >= THOROUGH_MS)
             state = replace(state, is_thorough=state.is_thorough or state.has_gap or is_due, has_gap=False)
         if self._spec.deletes or not self._spec.versions:
             remote_ms = await self._mark_remote_time()
@@ -339,11 +343,20 @@ class Follower:
             marked_ms = self._state.began_remote_ms if self._spec.outward else now_ms
 
             def note_check(old: TargetHistory) -> TargetHistory:
-                if state.is_thorough and not old.digests_from_ms and self._records.marks_all_copies():
+                if begins_digests and not old.digests_from_ms:
                     old = replace(old, digests_from_ms=marked_ms, has_compared_metadata=False)
                 return replace(old, arguments=dict(self._job.arguments))
 
             await self._records.update_history(self._spec, note_check, self._job.fence)
+
+    async def _prepare_digests(self) -> bool:
+        """Returns whether all marks have digests from this check on. Earlier copies must then not arrive any more."""
+        if not self._records.marks_all_copies() or (await self.load_history()).digests_from_ms:
+            return False
+        await self._background.interrupt_all()
+        if self.uploads:
+            await (await self._create_sweep()).discard_uploads(self.uploads.keys())
+        return True
 
     async def _mark_remote_time(self) -> int:
         if self._spec.outward and not self._status.began_ms:  # marking it again would delay the first copy

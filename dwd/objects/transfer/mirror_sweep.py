@@ -141,6 +141,7 @@ class MirrorSweep(Sweep):
         pairs, returned = await self._look_up(absent if self._spec.deletes else (), in_source=False)
         gone, deleted = await self._select_own(pairs, refills=False, are_listed=False), self.tally.deleted
         failures += [FailedObject(key=key, why="it was written again meanwhile") for key in returned]
+        gone = self._background.postpone_moves(gone) if self._background else gone
         if gone and await self._must_keep_last_copies():
             failures += self._hold_back(gone, "the source is empty")
         elif gone and (objection := await self._ledger.find_objection(len(gone))):
@@ -151,7 +152,20 @@ class MirrorSweep(Sweep):
             self._ledger.count_objects(deleted - self.tally.deleted)
         for failure in failures:
             self._ledger.add_pending(failure.key, Cause.FAILED, failure.why)
+        unfinished = {*(self._background.keys if self._background else ()), *(failure.key for failure in failures)}
+        await self.discard_uploads(set(keys) - unfinished)
         self._count_copies(sent)
+
+    async def discard_uploads(self, keys: Collection[str]) -> None:
+        """Aborts the open uploads of these keys. One that the server refuses to abort is left to its lifecycle."""
+        for key in self._uploads.keys() & keys:
+            try:
+                await self._target.abort_upload(key, self._uploads[key].upload)
+            except DwError as error:
+                if is_outage(error):
+                    raise
+            del self._uploads[key]
+            self._count_copies(())
 
     async def _copy_all(self, due: Sequence[Mismatch]) -> tuple[list[RemoteObject], set[str], list[FailedObject]]:
         return await super()._copy_all(self._defer_large(due, is_check=True))
@@ -171,9 +185,10 @@ class MirrorSweep(Sweep):
         if has_waited and due.target is not None:  # others may have edited it since it was judged
             comparison = await self._create_comparison(lambda *_: Scrutiny.METADATA)
             fresh = await comparison.find_mismatches([(wanted, due.target)])
-            if not fresh or fresh[0].kind in FOREIGN or fresh[0].is_unsure:
+            if not fresh or fresh[0].kind in FOREIGN:
                 return False
-            due = fresh[0]
+            if (due := fresh[0]).is_unsure:
+                return FailedObject(key=due.key, why=due.reason)
         outcome = await self._run_with_retries(due.key, partial(self._copy, wanted, due), wanted.etag)
         if outcome is True and is_check and not await self._is_stored(wanted, None):
             return FailedObject(key=due.key, why=NOT_STORED)
@@ -286,7 +301,8 @@ class MirrorSweep(Sweep):
                 failures.append(FailedObject(key=entry.key, why=f"cannot look it up: {error.message}"))
 
         await for_each_concurrent(unlisted, check_absent, at_once=ASKED_AT_ONCE)
-        own = await self._select_own([(None, entry) for entry in gone], refills=False)
+        moved = self._background.moved_keys if self._background else ()
+        own = await self._select_own([(None, entry) for entry in gone if entry.key not in moved], refills=False)
         if own and await self._must_keep_last_copies():
             raise empty_source_error()
         objection = await self._ledger.find_objection(0) if own else ""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import defaultdict
 from contextlib import asynccontextmanager, suppress
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -12,9 +13,10 @@ from dwd.base.errors import PermissionDenied
 from dwd.base.units import MIB
 from dwd.objects.transfer import background_copies, follower
 from dwd.objects.transfer.background_copies import AT_ONCE, Lane
+from dwd.objects.transfer.core.marks import read_digests
 from dwd.objects.transfer.core.progress import decode_status
 from tests.support.fakes.mirror_site import MirrorSite
-from tests.support.fakes.two_sides import held
+from tests.support.fakes.two_sides import held, put_in_parts
 from tests.support.fakes.waiting import until
 
 LARGE, OTHER = bytes(MIB + 1), b"\1" * (MIB + 1)
@@ -27,6 +29,7 @@ class SlowSite(MirrorSite):
         super().__init__(delete="yes", every="604800")
         self.gates, self.begun, self.refused = defaultdict(asyncio.Event), [], set()
         self.rounds, put, read = 0, self.target.put, self.sides.feed.read
+        put_part = self.target.put_part
 
         async def put_slowly(key, body, **more):
             if body.length > MIB:
@@ -36,11 +39,16 @@ class SlowSite(MirrorSite):
                 raise PermissionDenied("remote.denied", "no")
             return await put(key, body, **more)
 
+        async def put_part_slowly(key, *more):
+            await self.gates[key].wait()
+            return await put_part(key, *more)
+
         async def count_round(positions):
             self.rounds += 1
             return await read(positions)
 
         monkeypatch.setattr(self.target, "put", put_slowly)
+        monkeypatch.setattr(self.target, "put_part", put_part_slowly)
         monkeypatch.setattr(self.sides.feed, "read", count_round)
         monkeypatch.setattr(follower, "POLL_SECONDS", 0.001)
 
@@ -65,6 +73,10 @@ class SlowSite(MirrorSite):
 
     async def change(self, objects) -> None:
         await self.write(self.source, objects)
+        await self.settle()
+
+    async def change_in_parts(self, key: str) -> None:
+        await put_in_parts(self.source, key, [LARGE])
         await self.settle()
 
     async def finish(self, *keys: str) -> None:
@@ -176,3 +188,126 @@ async def test_mirror_reads_no_changes_while_too_many_copies_are_unfinished(site
         await site.write(site.source, {"a": b"new"})
         await site.finish("first")
         assert await site.differences() == {}
+
+
+async def move(site, old: str, new: str) -> None:
+    await site.delete(site.source, old)
+    await site.change({new: LARGE})
+
+
+async def test_moved_object_stays_in_the_target_until_its_copy_has_arrived(site) -> None:
+    await site.write(site.source, {"old": LARGE})
+    site.gates["old"].set()
+    async with site.running():
+        await site.delete(site.source, "b")
+        await move(site, "old", "new")
+        assert (await held(site.target)).keys() == {"a", "old"}
+    site.restart()
+    async with site.running():
+        assert (await held(site.target)).keys() == {"a", "old"}
+        await site.finish("new")
+        assert ((await held(site.target)).keys(), site.status().health) == ({"a", "new"}, "in sync")
+
+
+async def test_deletion_goes_on_when_the_waiting_copy_of_its_move_is_dropped(site, monkeypatch) -> None:
+    monkeypatch.setitem(AT_ONCE, Lane.MEDIUM_CHANGE, 1)
+    await site.write(site.source, {"old": LARGE})
+    site.gates["old"].set()
+    async with site.running():
+        await site.change({"first": OTHER})
+        await move(site, "old", "new")
+        await move(site, "new", "newer")
+        assert "old" in await held(site.target)
+        await site.delete(site.source, "newer")
+        await site.settle()
+        assert (await held(site.target)).keys() == {"a", "b"}
+
+
+async def test_large_objects_on_their_way_count_against_a_mass_deletion(site, monkeypatch) -> None:
+    monkeypatch.setattr(follower, "MASS_OBJECTS_MIN", 2)
+    async with site.running():
+        await site.delete(site.source, "a", "b")
+        await site.change({"c": LARGE, "d": OTHER})
+        await site.finish("c", "d")
+        assert (site.status().health, await site.differences()) == ("in sync", {})
+
+
+async def test_change_that_the_feed_has_lost_follows_a_running_copy(site, monkeypatch) -> None:
+    async with site.running():
+        await site.change({"a": LARGE})
+        find_end = site.sides.feed.find_end
+
+        async def find_end_and_expire():
+            site.sides.feed.expired = (end := await find_end())[1]
+            return end
+
+        monkeypatch.setattr(site.sides.feed, "find_end", find_end_and_expire)
+        await site.change({"a": b"small"})
+        await site.finish("a")
+        assert (site.status().health, await site.differences()) == ("in sync", {})
+
+
+@pytest.mark.parametrize("last", [b"small", None], ids=["small", "deleted"])
+async def test_upload_is_aborted_when_its_object_is_gone(site, monkeypatch, last) -> None:
+    monkeypatch.setattr(site.target, "abort_upload", abort := AsyncMock(wraps=site.target.abort_upload))
+    async with site.running():
+        site.gates["a"].set()
+        monkeypatch.setattr(
+            site.target, "complete_upload", AsyncMock(side_effect=PermissionDenied("remote.denied", "no"))
+        )
+        await site.change_in_parts("a")
+    await (site.write(site.source, {"a": last}) if last else site.delete(site.source, "a"))
+    async with site.running():
+        assert (await site.differences(), decode_status(site.job.cursor).tally.uploads) == ({}, ())
+        assert abort.await_count == 1
+
+
+@pytest.mark.parametrize("in_parts", [False, True])
+async def test_copy_that_outlasts_the_upgrade_gets_digests(site, in_parts) -> None:
+    site.meta.active_version = 22
+    async with site.running():
+        await (site.change_in_parts("a") if in_parts else site.change({"a": LARGE}))
+        site.meta.active_version = 23
+        await site.settle()
+        await site.finish("a")
+        assert read_digests(await site.target.find("a"))
+        await site.change({"a": b"small"})
+        assert (site.status().health, await site.differences()) == ("in sync", {})
+
+
+async def test_tags_that_the_source_gets_during_an_upload_are_no_foreign_edit(site, monkeypatch) -> None:
+    find = site.target.find
+
+    async def overwrite_after_upload(key):
+        if key == "a" and (found := await find(key)).size > MIB and (await site.source.find(key)).size > MIB:
+            await site.write(site.source, {"a": b"small"})
+            return found
+        return await find(key)
+
+    async with site.running():
+        await site.change_in_parts("a")
+        await site.source.set_tags("a", {"scan": "clean"})
+        await site.settle()
+        monkeypatch.setattr(site.target, "find", overwrite_after_upload)
+        monkeypatch.setattr(site.target, "set_tags", set_tags := AsyncMock(wraps=site.target.set_tags))
+        await site.finish("a")
+        assert (site.status().health, await site.differences(), set_tags.await_count) == ("in sync", {}, 0)
+
+
+async def test_waiting_copy_of_a_check_stays_pending_when_its_second_lookup_fails(site, monkeypatch) -> None:
+    monkeypatch.setitem(AT_ONCE, Lane.CHECK, 1)
+    await site.write(site.source, {"first": LARGE, "second": OTHER})
+    await site.write(site.target, {"second": b"old"})
+    find, errors = site.target.find, [PermissionDenied("remote.denied", "no")]
+
+    async def fail_once(key):
+        if key == "second" and errors:
+            raise errors.pop()
+        return await find(key)
+
+    async with site.running():
+        monkeypatch.setattr(site.target, "find", fail_once)
+        await site.finish("first")
+    async with site.running():
+        await site.finish("second")
+        assert (errors, site.status().health, await site.differences()) == ([], "in sync", {})
