@@ -30,7 +30,8 @@ class AlertWatch:
         self.do("alert", "rules", "set", rule, "--threshold", str(threshold))
 
     def firing(self) -> list[dict[str, Any]]:
-        return [one for one in self.do("alert", "list").json["alerts"] if one["state"] != "pending"]
+        listed = self.cluster.dwctl("alert", "list").exits(0, 5)  # without a quorum, it fails after printing
+        return [one for one in listed.json["alerts"] if one["state"] != "pending"]
 
     def fires(self, rule: str, meanwhile: Callable[[], object] = lambda: None, **labels: str) -> dict[str, Any]:
         """Waits for the alert, and runs its command. That may find faults, but must be understood and answered."""
