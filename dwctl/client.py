@@ -11,7 +11,6 @@ from contextlib import closing, contextmanager, suppress
 from typing import Any
 
 import grpc
-from dwd.pb.admin.stubs import Services
 
 from dwctl.context import ClusterContext, save_store_name
 from dwctl.credentials import load_credentials, now_unix_ms, read_authority, read_token
@@ -23,6 +22,7 @@ from dwctl.trust import update_trusted_cas
 from dwd.base import limits, wire
 from dwd.base.errors import DeadlineExceeded, DwError, OutcomeUnknown, SafetyRefused, Unavailable, VersionRefused
 from dwd.base.version import VERSION
+from dwd.pb.admin.stubs import Services
 lazy from dwctl.probe import diagnose_unreachable
 
 SERVER_NAME = "node.dwd"
