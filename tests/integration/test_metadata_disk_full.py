@@ -160,10 +160,11 @@ def test_deletes_free_the_disks_when_another_program_has_filled_them(
         until("a delete", partial(site.s3.delete_object, Bucket="files", Key=key))
     deleted = site.s3.delete_objects(Bucket="files", Delete={"Objects": [{"Key": key} for key in keys[200:]]})
     assert len(deleted["Deleted"]) == 200
-    until("space is returned", lambda: all(shutil.disk_usage(node.data).free > 50 * MIB for node in site.nodes))
     until("no node is full", lambda: site.count_full_nodes() == 0)
     site.put("after")
     site.check(keys[0])
+    site.first.dwctl("trash", "purge", "files", "--yes").good()  # the trash has kept what there was room for
+    until("space is returned", lambda: all(shutil.disk_usage(node.data).free > 50 * MIB for node in site.nodes))
 
 
 def make_snapshots_overdue(device: Path) -> int:
