@@ -82,9 +82,10 @@ def test_trail_is_sealed_anchored_trimmed_and_read_while_nodes_die(
     assert cluster.dwctl("bucket", "delete", sealed["bucket"], "--yes").code
 
     _follow_past_the_death_of_a_node(cluster, tmp_path / "followed")
-    assert len(audit(cluster, "query", *writes)["records"]) >= 60
-    found = audit(cluster, "verify")
-    assert (found["first"], found["anchors"] >= 2) == (1, True)
+    assert len(cluster.dwctl("audit", "query", *writes).exits(0, 5).json["records"]) >= 60
+    verified = cluster.dwctl("audit", "verify").exits(5)
+    assert "n1 does not answer, and events may be waiting in its spool" in verified.err
+    assert (verified.json["first"], verified.json["anchors"] >= 2) == (1, True)
     audit(cluster, "prove", "5", tmp_path / "proof")
     audit(cluster, "verify", tmp_path / "proof", "--key", audit(cluster, "key")["public_key"])
 
