@@ -247,7 +247,9 @@ class Follower:
             key, self._reported_ms = copy.due.key, 0
             if copy.outcome is True and copy.due.target is None and not copy.is_for_check:
                 self.count_objects(1)
-            if copy.moved_from:
+            if copy.moved_from and isinstance(copy.outcome, FailedObject) and not copy.changed_since:
+                self.add_pending(copy.moved_from, Cause.FAILED, "the object was moved, and its copy has not arrived")
+            elif copy.moved_from:
                 repeated.append(copy.moved_from)
             if copy.changed_since or copy.outcome is False:
                 repeated.append(key)

@@ -209,6 +209,21 @@ async def test_moved_object_stays_in_the_target_until_its_copy_has_arrived(site)
         assert ((await held(site.target)).keys(), site.status().health) == ({"a", "new"}, "in sync")
 
 
+async def test_moved_object_stays_in_the_target_while_its_copy_fails(site) -> None:
+    await site.write(site.source, {"old": LARGE})
+    site.gates["old"].set()
+    site.refused.add("new")
+    async with site.running():
+        await move(site, "old", "new")
+        await site.finish("new")
+        await site.settle(1_200)
+        assert (site.begun.count("new") > 1, (await held(site.target)).keys()) == (True, {"a", "b", "old"})
+    site.refused.clear()
+    async with site.running():
+        await site.settle(1_200)
+        assert ((await held(site.target)).keys(), site.status().health) == ({"a", "b", "new"}, "in sync")
+
+
 async def test_deletion_goes_on_when_the_waiting_copy_of_its_move_is_dropped(site, monkeypatch) -> None:
     monkeypatch.setitem(AT_ONCE, Lane.MEDIUM_CHANGE, 1)
     await site.write(site.source, {"old": LARGE})
