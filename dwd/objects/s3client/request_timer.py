@@ -72,6 +72,7 @@ class RequestTimer:
     def _stop_checks(self) -> None:
         if self._next_check is not None:
             self._next_check.cancel()
+            self._next_check = None  # its context refers to this timer, which would make a reference cycle
 
 
 _CURRENT: ContextVar[RequestTimer] = ContextVar("request timer")

@@ -190,10 +190,14 @@ class _TreeBuilder:
             self._root_element = element
 
     def close(self) -> Element:
-        """Returns the root element. Raises InvalidArgument if there is none."""
-        if self._root_element is None:
+        """Returns the root element. Raises InvalidArgument if there is none.
+
+        It keeps no element, because lxml's parser holds this object in a reference cycle.
+        """
+        root, self._root_element, self._open = self._root_element, None, []
+        if root is None:
             raise malformed_xml_error("not well-formed")
-        return self._root_element
+        return root
 
 
 def as_utf8(data: bytes) -> bytes:
