@@ -8,7 +8,6 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable
 from contextlib import suppress
-from typing import NamedTuple
 
 from dwd.base import subjects
 from dwd.base.clock import Clock
@@ -23,22 +22,15 @@ from dwd.meta.core.shard.trash.state import Loss
 from dwd.meta.events import record
 from dwd.meta.store.meter import LossCount
 from dwd.meta.trash.settings import trash_seconds
-from dwd.runtime.observability.metrics import Counter, Reading
+from dwd.runtime.observability.metrics import Reading
 
 FOLLOWED_MAX, ALERTS_MAX = 1_000, 50
 SHORTAGE_SECONDS = 60.0
 """How long after a shortage of metadata space the shards may still report what it has cost."""
-
-
-class _Kind(NamedTuple):
-    counter: Counter
-    reason: str
-
-
-_KINDS = {
-    Loss.EVICTED: _Kind(signals.EVICTED, "a disk is short of space"),
-    Loss.SKIPPED: _Kind(signals.EVICTED, "a metadata disk is full"),
-    Loss.THINNED: _Kind(signals.THINNED, "keys are rewritten often"),
+_REASONS = {
+    Loss.EVICTED: "a disk is short of space",
+    Loss.SKIPPED: "a metadata disk is full",
+    Loss.THINNED: "keys are rewritten often",
 }
 
 
@@ -73,15 +65,18 @@ class LossReporter:
 
     def report(self, bucket: str, loss: Loss, entries: int, age_seconds: float = 0.0, reason: str = "") -> None:
         """Reports entries, of which the oldest was removed `age_seconds` ago."""
-        kind, reaches, now = _KINDS[loss], self._reaches[loss], self._clock.monotonic()
-        kind.counter.add(entries, bucket=bucket)
+        reaches, now = self._reaches[loss], self._clock.monotonic()
+        if loss is Loss.THINNED:
+            signals.THINNED.add(entries, bucket=bucket)
+        else:
+            signals.EVICTED.add(entries, bucket=bucket)
         period_seconds = trash_seconds(self._meta.view.topology(), bucket)
         reach = reaches[bucket] = reaches.pop(bucket, Reach(now))
         reach.record_drop(age_seconds / period_seconds if age_seconds < period_seconds else 1.0, now)
         if len(reaches) > FOLLOWED_MAX:
             del reaches[next(iter(reaches))]
         if now >= reach.report_at and len(self.unrecorded) < FOLLOWED_MAX:
-            self.unrecorded[bucket, loss], reach.report_at = reason or kind.reason, now + HOUR_SECONDS
+            self.unrecorded[bucket, loss], reach.report_at = reason or _REASONS[loss], now + HOUR_SECONDS
 
     async def record_events(self) -> None:
         """Stops at the first failure, so that the control group cannot hold up eviction. The next call continues."""
