@@ -168,7 +168,7 @@ async def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator
 
 
 def watch_counter(monkeypatch: pytest.MonkeyPatch, loss: Loss) -> Mock:
-    monkeypatch.setitem(losses._KINDS, loss, losses._KINDS[loss]._replace(counter=(counter := Mock())))
+    monkeypatch.setattr(losses.signals, "THINNED" if loss is Loss.THINNED else "EVICTED", counter := Mock())
     return counter
 
 
