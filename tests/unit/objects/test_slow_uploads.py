@@ -103,7 +103,7 @@ async def test_other_regions_get_a_new_deadline_after_a_slow_body(node, monkeypa
 
 
 async def test_upload_of_14_hours_stages_each_block_before_it_or_the_list_is_old(node, monkeypatch):
-    body = SlowBody(100_000, 100, 50)
+    body = SlowBody(200_000, 200, 50)
     service, commands = serve(node, body, monkeypatch)
     await put(service, body)
     times = [0, *(seconds for seconds, _ in commands)]
