@@ -210,8 +210,8 @@ class LogStore(Protocol):
         """Returns the size of the entries after the compacted position."""
         ...
 
-    def pinning(self) -> tuple[GroupId, ...]:
-        """Returns the groups with entries in segments that are too old or exceed the log's byte budget."""
+    def pinning(self, unix_ms: int) -> tuple[GroupId, ...]:
+        """Returns the groups with entries in segments that are too old at `unix_ms` or exceed the log's byte budget."""
         ...
 
     def last_pinned(self, group: GroupId) -> LogIndex:

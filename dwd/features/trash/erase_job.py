@@ -120,8 +120,9 @@ class EraseKind:
         unable, with_orphans = await erasure.purge_devices(job, listing, self.purging, self.topology, devices, buckets)
         if unfinished := unable | with_orphans:
             await records.add(buckets, job)
+        began_ms = min(stamp_ms(row.created), self.clock.unix_ms())  # a wrong clock may have advanced the stamps
         for kept in [kept async for kept in records.each()]:
-            if kept.value.bucket in buckets and kept.value.unix_ms < stamp_ms(row.created) - KEPT_MS:
+            if kept.value.bucket in buckets and kept.value.unix_ms < began_ms - KEPT_MS:
                 await records.remove(kept.name, fence=job.fence)
         rest = f"; the next job tries {counted(len(unfinished), 'device')} again" if unfinished else ""
         job.conclude(f"erased the deleted data of {counted(len(buckets), 'bucket')}{rest}")

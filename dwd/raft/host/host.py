@@ -406,7 +406,7 @@ class Host(HostView):
         self._slow_disk.check_latency(now)
         self._copies.delete_idle_copies()
         self._transfers.delete_expired_downloads()
-        pinning = set(self._log.pinning())
+        pinning = set(self._log.pinning(self._clock.unix_ms()))
         for group, replica in self._engine.replicas.items():
             pinned = group in pinning
             if self._compaction.is_due(replica, now, pinned=pinned):

@@ -46,8 +46,7 @@ class LogSpace:
         self._policy, self._appender, self._budget_bytes = policy, appender, budget_bytes
         self._sizes = dict(sizes)
         self._begun_ms: dict[int, int] = {}
-        self._newest_ms = 0
-        """The log's time, which is that of its newest entry. Unlike the time of a lagging group, it never goes back."""
+        self._now_ms = 0
         self._open_segment = max(sizes, default=0)
         self._free_bytes: int | None = None
         self.reserved_bytes = math.inf
@@ -61,14 +60,14 @@ class LogSpace:
                 if oldest := next((entry for entry in held if entry.kind is EntryKind.COMMAND), None):
                     begun_ms = stamp_ms(oldest.stamp)
                     self._begun_ms[segment] = min(begun_ms, self._begun_ms.get(segment, begun_ms))
-                self._newest_ms, first = max(stamp_ms(held[-1].stamp), self._newest_ms), last + 1
+                first = last + 1
 
-    def advance_time(self, entry: Entry) -> None:
-        """Advances the log's time to that of an entry that is about to be written, and ends a segment that is old."""
-        if (unix_ms := stamp_ms(entry.stamp)) > self._newest_ms:
-            self._newest_ms = unix_ms
-            if self._begun_ms.get(self._open_segment, unix_ms) < unix_ms - OPEN_MS:
-                self._appender.seal(self._open_segment)
+    def advance_time(self, unix_ms: int) -> None:
+        """Takes the time of this node's clock, and ends the current segment if it is old."""
+        self._now_ms = unix_ms
+        self._begun_ms.setdefault(self._open_segment, unix_ms)
+        if self._is_older(self._open_segment, OPEN_MS):
+            self._appender.seal(self._open_segment)
 
     def fit_to_free_space(self, free_bytes: int) -> None:
         """Sets the size of new segments. Ends the current segment if it is much larger, to free its unused space."""
@@ -90,8 +89,8 @@ class LogSpace:
         end, size = last.offset + last.length, self._policy.allocate_bytes
         self._sizes[last.segment] = max(end, self._sizes.get(last.segment, size))
         self._open_segment = last.segment
-        if self._newest_ms:
-            self._begun_ms.setdefault(last.segment, self._newest_ms)
+        if self._now_ms:
+            self._begun_ms.setdefault(last.segment, self._now_ms)
         if end >= size:
             self._appender.seal(last.segment)
 
@@ -106,11 +105,14 @@ class LogSpace:
             budget = min(budget, SMALL_SEGMENTS_MAX * size)
         self._sizes = {segment: self._sizes.get(segment, size) for segment in segments}
         self._begun_ms = {segment: begun for segment, begun in self._begun_ms.items() if segment in self._sizes}
-        expired_ms = self._newest_ms - KEPT_MS
         total, last = sum(self._sizes.values()), 0
         target = budget // 2 if total > budget else budget
         for segment in segments[:-1]:
-            if total <= target and self._begun_ms.get(segment, 0) >= expired_ms:
+            if total <= target and not self._is_older(segment, KEPT_MS):
                 break
             total, last = total - self._sizes[segment], segment
         return last
+
+    def _is_older(self, segment: int, age_ms: int) -> bool:
+        """A date far in the future comes from a wrong clock. It counts as old, since the true age is unknown."""
+        return abs(self._now_ms - self._begun_ms.get(segment, 0)) > age_ms

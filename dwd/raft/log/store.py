@@ -219,8 +219,9 @@ class RaftLog:
         index = self._groups.get(group)
         return index.bytes if index is not None else 0
 
-    def pinning(self) -> tuple[GroupId, ...]:
-        """Returns the groups with entries in segments that are too old or exceed the log's byte budget."""
+    def pinning(self, unix_ms: int) -> tuple[GroupId, ...]:
+        """Returns the groups with entries in segments that are too old at `unix_ms` or exceed the log's byte budget."""
+        self._space.advance_time(unix_ms)
         if not (last := self._space.find_last_excess_segment(self._segments)):
             return ()
         return tuple(sorted(g for g, index in self._groups.items() if 0 < (index.oldest_segment or 0) <= last))
@@ -273,9 +274,6 @@ class RaftLog:
             self._track_segment(positions[-1].segment)
             self._recent.mark_durable(ticket)
 
-        for write in part.writes:
-            if write.entries:
-                self._space.advance_time(write.entries[-1])
         future = self._writer.submit(part.frames, note=LogNote(changes=part.writes), done=on_written)
         for write, index in zip(part.writes, indexes, strict=True):
             self._record_submitted(write, index, ticket)

@@ -95,7 +95,7 @@ class MemoryLogStore:
         log = self.durable.get(group)
         return 0 if log is None else sum(len(entry.payload) for entry in log.entries)
 
-    def pinning(self) -> tuple[GroupId, ...]:
+    def pinning(self, unix_ms: int) -> tuple[GroupId, ...]:
         return self.pinned
 
     def can_exceed_budget(self, *, is_retry: bool = False) -> bool:

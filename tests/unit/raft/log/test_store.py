@@ -114,7 +114,7 @@ async def test_segments_stay_few_when_one_of_many_groups_is_busy_and_pinning_one
     for first in range(1, 6000, 60):
         await log.write([entries(BUSY, first, 60)])
         await log.compact(BUSY, position(first + 30, 1))
-        for group in log.pinning():
+        for group in log.pinning(0):
             await log.compact(group, position(first + 30 if group == BUSY else 1, 1))
         await until(lambda: len(bench.segments()) <= 4 + 1, "segments within the budget and the one written to")
     await log.close()
@@ -142,7 +142,7 @@ async def test_witness_is_recovered_as_one_when_later_segments_have_begun() -> N
 async def test_nobody_pins_when_the_log_is_within_its_budget() -> None:
     log = await Bench().open()
     await log.write([entries(1, 1, 10)])
-    assert log.pinning() == ()
+    assert log.pinning(0) == ()
     await log.close()
 
 
@@ -261,7 +261,7 @@ async def test_log_shrinks_but_keeps_its_newest_entries_when_the_disk_is_low() -
     log.fit_to_free_space(10 * MIB)
     for index in range(2, 24):
         await log.write([entries(BUSY, index, 1, size=MIB // 2)])
-        if log.pinning():
+        if log.pinning(0):
             assert log.last_pinned(BUSY) <= max(1, index - 4)
             await log.compact(BUSY, position(log.last_pinned(BUSY), 1))
     await log.close()
@@ -280,56 +280,62 @@ async def test_unwritten_space_is_returned_when_the_log_opens_on_a_full_disk() -
     await log.close()
 
 
-async def test_quiet_group_must_compact_when_its_segment_is_two_days_old() -> None:
-    def write_at(hour: int, group: int, index: int) -> LogWrite:
-        write = entries(group, index, 1, size=30 * KIB)
-        return replace(write, entries=(replace(write.entries[0], stamp=stamp_from_unix_ms(hour * 3_600_000)),))
+HOUR_MS = 3_600_000
 
+
+def write_at(hour: int, group: int, index: int, kind: EntryKind = EntryKind.COMMAND) -> LogWrite:
+    write = entries(group, index, 1, size=10)
+    return replace(write, entries=(replace(write.entries[0], kind=kind, stamp=stamp_from_unix_ms(hour * HOUR_MS)),))
+
+
+async def test_quiet_group_must_compact_when_its_segment_is_two_days_old() -> None:
     bench = Bench()
     log = await bench.open()
     await log.write([write_at(100, 1, 1)])
     await log.close()
     log = await bench.open()
+    assert not log.pinning(147 * HOUR_MS)
     await log.write([write_at(147, BUSY, 1)])
-    assert not log.pinning()
-    await log.write([write_at(149, BUSY, 2)])
-    assert log.pinning() == (1,)
+    assert not log.pinning(147 * HOUR_MS)
+    assert log.pinning(149 * HOUR_MS) == (1,)
     await log.close()
 
 
-def small_write_at(hour: int, group: int, index: int, kind: EntryKind = EntryKind.COMMAND) -> LogWrite:
-    write = entries(group, index, 1, size=10)
-    return replace(write, entries=(replace(write.entries[0], kind=kind, stamp=stamp_from_unix_ms(hour * 3_600_000)),))
-
-
-async def test_quiet_log_ends_an_old_segment_before_it_writes_a_new_entry() -> None:
-    log = await Bench().open()
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize("stamped", [100, 9000], ids=["right", "a year ahead"])
+async def test_log_gives_up_old_entries_whatever_their_stamps_say(stamped: int, restarts: bool) -> None:
+    bench = Bench()
+    log = await bench.open()
     for index, hour in enumerate((100, 101, 149), start=1):
-        assert not log.pinning()
-        await log.write([small_write_at(hour, 1, index)])
-    assert (log.pinning(), log.last_pinned(1)) == ((1,), 2)  # a lagging follower can still get the new entry
+        if restarts:
+            await log.close()
+            log = await bench.open()
+        log.pinning(hour * HOUR_MS)
+        await log.write([write_at(max(hour, stamped), 1, index)])
+    assert (log.pinning(149 * HOUR_MS), log.last_pinned(1)) == ((1,), 2)  # a follower can still get the new entry
     await log.close()
 
 
 async def test_entries_that_lag_behind_another_groups_time_share_a_segment() -> None:
     """A follower may be catching up, or a wrong clock may have stamped the other group's entry."""
     log = await Bench().open()
-    await log.write([small_write_at(1000, BUSY, 1)])
+    await log.write([write_at(1000, BUSY, 1)])
     for index in range(1, 10):
-        await log.write([small_write_at(100, 1, index)])
-    assert (len(log._segments), log.pinning()) == (1, ())
+        assert not log.pinning(1000 * HOUR_MS)
+        await log.write([write_at(100, 1, index)])
+    assert len(log._segments) == 1
     await log.close()
 
 
 async def test_election_in_a_long_quiet_group_does_not_age_the_log_at_a_restart() -> None:
     bench = Bench()
     log = await bench.open()
-    await log.write([small_write_at(1000, BUSY, 1), small_write_at(100, 1, 1, EntryKind.NOOP)])
+    await log.write([write_at(1000, BUSY, 1), write_at(100, 1, 1, EntryKind.NOOP)])
     await log.close()
     log = await bench.open()
     for index in (2, 3):
-        await log.write([small_write_at(1001, BUSY, index)])
-    assert not log.pinning()
+        await log.write([write_at(1001, BUSY, index)])
+        assert not log.pinning(1001 * HOUR_MS)
     await log.close()
 
 
