@@ -1,9 +1,9 @@
 """Compares requests with a trash and without, also on a disk that it has filled, and measures memory as it grows.
 
-python -m perf.objects.bench_trash [--only requests|memory|filled] [--quick] [--size 1000] [--requests 1000]
+python -m perf.objects.bench_trash [--only requests|memory|filled|jobs] [--quick] [--size 1000] [--requests 1000]
                                    [--rounds 5] [--deleted 40_000] [--disk-mib 1024] [--put-kib 2048]
 
-`filled` needs root, to mount its disk.
+`filled` needs root, to mount its disk. `jobs` times a restore, a purge and the erasure of its bytes.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ import os
 import subprocess
 import sys
 import tempfile
+import time
 from contextlib import ExitStack
 from pathlib import Path
 from statistics import median, quantiles
@@ -28,6 +29,7 @@ COST_MAX = {"new PUT": 1.03, "GET": 1.03, "overwrite": 1.1, "DELETE": 1.1}
 VERBS = {"new PUT": "put", "GET": "get", "overwrite": "put", "DELETE": "delete"}
 MEMORY_GROWTH_MAX = 1.1
 MEMORY_SAMPLES = 4
+ERASED_BYTES = 64 * KIB
 RATE_MIN, P99_MAX, WRITTEN_MAX = 0.9, 1.5, 1.25
 LIVE_SHARE = 0.2
 """The part of the disk that the objects take. The client overwrites them in turn."""
@@ -90,6 +92,30 @@ def measure_memory(store: FullStore, size: int, count: int) -> bool:
     growth = samples[-1] / samples[(len(samples) - 1) // 2]
     print(f"memory at the end over memory halfway: {growth:.2f} (aim: at most {MEMORY_GROWTH_MAX})")
     return growth <= MEMORY_GROWTH_MAX
+
+
+def measure_jobs(store: FullStore, count: int) -> None:
+    """Deletes a folder with half of the objects, and times the commands that restore, purge and erase it."""
+    store.seed({ERASED_BYTES: count, ERASED_BYTES + 1: count})
+    store.start()
+    s3, prefix = store.cluster.client(), f"{ERASED_BYTES}/"
+
+    def delete_folder() -> None:
+        for page in s3.get_paginator("list_objects_v2").paginate(Bucket=BUCKET, Prefix=prefix):
+            s3.delete_objects(Bucket=BUCKET, Delete={"Objects": [{"Key": row["Key"]} for row in page["Contents"]]})
+
+    def run_timed(*command: str) -> None:
+        began = time.monotonic()
+        store.dwctl(*command, "--yes")
+        print(f"{count:,} objects, dwctl {' '.join(command)}: {time.monotonic() - began:.1f} s")
+
+    delete_folder()
+    run_timed("trash", "restore", BUCKET, "--prefix", prefix)
+    delete_folder()
+    require_entries(store, 2 * count)  # a restored entry stays in the trash
+    run_timed("trash", "purge", BUCKET, "--prefix", prefix)
+    require_entries(store, 0)
+    run_timed("job", "start", "trash.erase")
 
 
 def measure_overwrites(period: str, disk_bytes: int, size: int, fills: float) -> Overwrites:
@@ -157,14 +183,14 @@ def require_entries(store: FullStore, expected: int) -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--only", choices=("requests", "memory", "filled"))
+    parser.add_argument("--only", choices=("requests", "memory", "filled", "jobs"))
     parser.add_argument("--quick", action="store_true", help="only the filled disk, and less of it")
     parser.add_argument("--disk-mib", type=int, default=1_024, help="of the filled disk, which lies in memory")
     parser.add_argument("--put-kib", type=int, default=2_048, help="of each object on the filled disk")
     parser.add_argument("--size", type=int, default=1_000, help="bytes of each object")
     parser.add_argument("--requests", type=int, default=1_000, help="of each kind in a round")
     parser.add_argument("--rounds", type=int, default=5)
-    parser.add_argument("--deleted", type=int, default=40_000, help="objects for the measurement of memory")
+    parser.add_argument("--deleted", type=int, default=40_000, help="objects for `memory` and `jobs`")
     options, met = parser.parse_args(), []
     only = options.only or ("filled" if options.quick else None)
     if only in {None, "filled"}:
@@ -175,6 +201,10 @@ def main() -> None:
     if only in {None, "memory"}:
         with open_full_store(nodes=1, profile="auto") as store:
             met.append(measure_memory(store, options.size, options.deleted))
+    if only in {None, "jobs"}:
+        for count in (options.deleted // 20, options.deleted // 2):
+            with open_full_store(nodes=1, profile="auto") as store:
+                measure_jobs(store, count)
     sys.exit(0 if all(met) else 1)
 
 
