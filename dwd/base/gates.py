@@ -27,6 +27,7 @@ OWNER_GRANTS = _gate(23, "Creating a bucket gives no rights to it beyond the cre
 KEPT_COPIES = _gate(23, "A region that an S3 request removes from a bucket keeps its copies.")
 TRASH_ERASURE = _gate(23, "The bytes of purged objects leave the disks after a week.")
 TRASH_WEIGHTS = _gate(23, "The space of an entry in the trash is judged by all of its blocks.")
+UNCOUNTED_TRASH = _gate(23, "Deleted buckets do not count toward the control group's limit of records.")
 THINNED_STATES = _gate(23, "The trash records where it has dropped states of an often rewritten key.")
 USER_RESTORES = _gate(23, "A job can restore a folder with the rights of the user who started it.")
 OLD_VERSION_COUNTS = _gate(23, "Shards count noncurrent versions and delete markers apart from current objects.")

@@ -390,6 +390,9 @@ class ControlView:
         """Reads a record without the cache, which is cleared only a moment after other reads can see a commit."""
         return self._read(partial(records.find_record, path=path))
 
+    def read_last_record(self, prefix: str) -> RecordRow | None:
+        return self._read(partial(records.find_last_record, prefix=prefix))
+
     def list_record_paths(self, prefix: str) -> list[str]:
         return self._read(partial(records.list_paths, prefix=prefix))
 

@@ -27,7 +27,7 @@ from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import CopyInsideShard, Precondition
 from dwd.meta.core.shard.replication.rows import Reservation
-from dwd.meta.core.shard.trash.commands import TrashEntry, TrashSource
+from dwd.meta.core.shard.trash.commands import TrashEntry, TrashSource, format_position
 from dwd.meta.records import zero_padded_name
 from dwd.meta.trash.buckets import PIECE_KIND, Configuration, DeletedBucket, DeletedBuckets, Piece
 from dwd.meta.trash.client import Trash
@@ -47,6 +47,8 @@ from dwd.objects.documents import FENCED, MIGRATION
 
 IF_ABSENT = Precondition(if_none_match=("*",))
 PIECE_BYTES = 128 * KIB
+RECORD_BYTES = 512
+"""About what the records of a deleted bucket take besides its configuration."""
 _NOT_KEPT = frozenset({SEEDED, MIGRATION, CLASSIFICATION})
 """The documents that record progress, and the classification, which returns by itself like the frameworks."""
 
@@ -136,7 +138,7 @@ def keep_deleted_buckets(context: Context) -> None:
 async def _keep_bucket(context: Context, row: BucketRow, deadline: float) -> list[SetRecord]:
     """Returns the records of a deleted bucket, or stores them itself if they do not fit in one command."""
     meta, ring = context.meta, context.keys.keyring
-    totals = await Trash(meta, context.clock).totals(row.name)
+    totals = await Trash(meta, context.clock).totals(row.name, after=format_position(row.name, row.created - 1))
     if not (entries := sum(total.entries for total in totals if total.created == row.created)):
         return []
     try:
@@ -146,6 +148,7 @@ async def _keep_bucket(context: Context, row: BucketRow, deadline: float) -> lis
     if meta.view.bucket(row.name) is None:  # another caller has finished, and the settings are gone
         return []
     period, remover = TRASH_PERIOD.resolve(meta.view.topology(), Scope(bucket=row.name)), BUCKET_REMOVER.get()
+    store, encoded = DeletedBuckets(meta, context.clock, ring), to_json(_read_configuration(meta.view, row))
     deleted = DeletedBucket(
         name=row.name,
         created=row.created,
@@ -155,8 +158,8 @@ async def _keep_bucket(context: Context, row: BucketRow, deadline: float) -> lis
         access_key=remover.key,
         entries=entries,
         seconds=period.value if period.level is Level.BUCKET else None,
+        record_bytes=RECORD_BYTES + len(to_json(Piece(data=encoded))),
     )
-    store, encoded = DeletedBuckets(meta, context.clock, ring), to_json(_read_configuration(meta.view, row))
     pieces = [
         store.pieces.build_put(
             f"{deleted.record_name}/{zero_padded_name(at)}", Piece(data=encoded[at : at + PIECE_BYTES])

@@ -31,7 +31,9 @@ def _is_shortened(proposal: Proposal, bucket: str) -> bool:
 
 async def _drops_entries(trash: Trash, proposal: Proposal, bucket: str) -> bool:
     try:
-        totals = await trash.totals(bucket)
+        async for total in trash.iter_totals(bucket):
+            if total.entries and _is_shortened(proposal, total.bucket):
+                return True
     except DwError:  # a shard that does not answer may have some
         return True
-    return any(total.entries and _is_shortened(proposal, total.bucket) for total in totals)
+    return False

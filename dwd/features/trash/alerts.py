@@ -41,8 +41,7 @@ SHRINKING = Rule(
     summary="The trash of bucket {bucket} is dropping recent deletions to free space",
     meaning=(
         "A disk is short of space, and the bucket's trash reaches back far less than in the last two days. "
-        "While a metadata disk is full, it takes no new deletions. "
-        "Or the bucket is a deleted one, and the control group has no room for so many."
+        "While a metadata disk is full, it takes no new deletions."
     ),
     impact="Those deletions can no longer be undone from the trash.",
     diagnosis="Check how far back the trash reaches, and whether a client writes or overwrites more than usual.",

@@ -9,7 +9,7 @@ from dwd.features.context import FeatureContext
 from dwd.features.trash.selection import PAGE_ENTRIES, Selection
 from dwd.features.trash.survey import compute_reach_seconds, get_survey
 from dwd.meta.core.shard.trash.commands import TrashEntry
-from dwd.meta.trash.buckets import list_deleted_buckets
+from dwd.meta.trash.buckets import can_return, find_record
 from dwd.meta.trash.client import Trash
 from dwd.meta.trash.settings import trash_seconds
 from dwd.objects.context import version_id
@@ -19,6 +19,7 @@ from dwd.pb.admin.v1 import admin_pb2, trash_pb2_grpc
 from dwd.pb.admin.v1 import trash_pb2 as pb
 
 REMOTE_SECONDS = 5.0
+SECONDS_PER_PAGE = 2.0
 
 
 class TrashServicer(trash_pb2_grpc.TrashServicer):
@@ -28,12 +29,12 @@ class TrashServicer(trash_pb2_grpc.TrashServicer):
     async def ListTrashBuckets(self, request: pb.ListTrashBucketsRequest, context: Context) -> pb.ListTrashBucketsReply:
         meta, trash = self._context.meta, Trash(self._context.meta, self._context.clock)
         await meta.refresh_view(deadline=self._context.deadline())
-        deleted = {(each.name, each.created): each for each in list_deleted_buckets(meta.view)}
-        totals = {f"{total.bucket} {hex_id(total.created)}": total for total in await trash.totals()}
-        positions = sorted(position for position in totals if position > request.after)
-        reply = pb.ListTrashBucketsReply(period_seconds=trash.seconds(""))
-        for position in positions[:PAGE_ENTRIES]:
-            total = totals[position]
+        reply, position = pb.ListTrashBucketsReply(period_seconds=trash.seconds("")), ""
+        async for total in trash.iter_totals(after=request.after):
+            if len(reply.buckets) == PAGE_ENTRIES:
+                reply.next_after = position
+                break
+            position = total.position
             info = reply.buckets.add(
                 bucket=total.bucket,
                 bucket_id=hex_id(total.created),
@@ -41,10 +42,8 @@ class TrashServicer(trash_pb2_grpc.TrashServicer):
                 size=total.size,
                 oldest_unix_ms=stamp_ms(total.oldest),
             )
-            if deletion := deleted.get((total.bucket, total.created)):
+            if (deletion := find_record(meta.view, total.bucket, total.created)) and can_return(meta.view, deletion):
                 info.deleted_unix_ms, info.deleted_by = stamp_ms(deletion.deleted), deletion.user
-        if len(positions) > PAGE_ENTRIES:
-            reply.next_after = positions[PAGE_ENTRIES - 1]
         return reply
 
     async def ListTrashEntries(self, request: pb.ListTrashEntriesRequest, context: Context) -> pb.ListTrashEntriesReply:
@@ -94,7 +93,7 @@ async def add_trash(context: FeatureContext, reply: admin_pb2.ClusterStatusReply
         return
     reply.trash.period_seconds = trash_seconds(context.meta.view.topology())
     survey = get_survey(context)
-    if reply.unknown_shards or await survey.refresh(remote_seconds=REMOTE_SECONDS):
+    if reply.unknown_shards or await survey.refresh(remote_seconds=REMOTE_SECONDS, seconds_per_page=SECONDS_PER_PAGE):
         return
     totals = survey.list_totals()
     reply.trash.entries = sum(total.entries for total in totals)

@@ -90,7 +90,7 @@ class EmptiedBucketWorker:
         for usage in survey.list_usage():
             versions[usage.bucket] += usage.objects
             currents[usage.bucket] += usage.current
-        self.idle_seconds = SAMPLE_SECONDS + SECONDS_PER_ROW * len(versions)
+        self.idle_seconds = SAMPLE_SECONDS + SECONDS_PER_ROW * (len(versions) + survey.count_unnamed())
         recorded = {kept.name: kept.value for kept in self._records.read_local(self._meta.view)}
         for bucket in {name for name, count in versions.items() if count >= OBJECTS_MIN} | self._counts.keys():
             current = self._currents.setdefault(bucket, ObjectCount(objects=0, seen_ms=self._sampled_ms))

@@ -5,20 +5,22 @@ from __future__ import annotations
 import math
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Mapping
+from dataclasses import replace
 
 import structlog
 
 from dwd.base.errors import DwError
 from dwd.base.frozen import frozen
-from dwd.base.ids import CONTROL_GROUP, GroupId, Stamp, stamp_from_unix_ms, stamp_ms
+from dwd.base.ids import GroupId, Stamp, stamp_from_unix_ms, stamp_ms
 from dwd.features.context import FeatureContext
 from dwd.features.trash.core.fairness import BucketId, Claim, choose_claim
 from dwd.features.trash.losses import LossReporter
-from dwd.features.trash.survey import Place, get_survey
+from dwd.features.trash.survey import FOLDED, Place, get_survey
 from dwd.meta.core.control.commands import Holder
 from dwd.meta.core.shard.trash.commands import DROPPED_MAX, END_OF_TIME, DropTrash, TrashTotal
 from dwd.meta.core.shard.trash.state import Loss
-from dwd.meta.trash.buckets import DeletedBucket, DeletedBuckets, exists, find_owner
+from dwd.meta.trash.buckets import exists, find_record
+from dwd.meta.trash.client import BUCKETS_AT_ONCE, Trash
 from dwd.runtime.concurrency import for_each_concurrent
 
 COMMANDS_MAX = 16
@@ -31,8 +33,8 @@ PORTIONS = 4
 """The bucket that gives way is chosen at least this often in a step."""
 AGE_SHARE, SPAN_MS_MIN = 0.05, 250
 """The order of a bucket's entries across shards is exact to this share of their age."""
-BUCKETS_AT_ONCE = 32
-_NO_RECORDS = "the control group has no room for more deleted buckets"
+FOLDED_MAX = 20_000
+"""The most folded buckets that give way in place of one command."""
 
 type Weights = Mapping[Place, int]
 
@@ -46,6 +48,18 @@ class _Doubt:
     before: TrashTotal
     block_weight: int
     sent_at: float
+
+
+@frozen
+class _Portion:
+    """The `weight` that a place is to lose `of` what it has. `unit` is that of an entry, or 0 if its blocks count."""
+
+    weight: int
+    of: int
+    unit: float
+
+    def weigh(self, entries: int, block_bytes: int) -> int:
+        return math.ceil(entries * self.unit) if self.unit else block_bytes
 
 
 class Evictor:
@@ -79,7 +93,9 @@ class Evictor:
             if not any(weights[place] for place in reachable):
                 break
             place, *later = sorted(reachable, key=lambda place: totals[place].oldest)
-            total, portion = totals[place], min(excess - lost.total(), math.ceil(excess / PORTIONS))
+            # Each portion of folded buckets costs a reading of their shard, so a large sum takes a whole step.
+            whole = max(excess, weights[place]) if place.bucket.startswith(FOLDED) else excess
+            total, portion = totals[place], min(excess - lost.total(), math.ceil(whole / PORTIONS))
             entry_weight = claim.weight / sum(totals[place].entries for place in places)
             is_weighed = of_blocks and 2 * sum(totals[place].block_bytes for place in places) >= claim.weight
             command = DropTrash(
@@ -89,14 +105,10 @@ class Evictor:
                 limit=DROPPED_MAX if is_weighed else min(DROPPED_MAX, math.ceil(portion / entry_weight)),
                 bytes_max=portion if of_blocks else 0,
             )
-            self._doubts[place] = _Doubt(before=total, block_weight=min(command.bytes_max, weights[place]), sent_at=now)
+            unit = 0.0 if is_weighed else entry_weight
             try:
-                receipt = await self._meta.shard(place.group, command, deadline=self._deadline())
-                del self._doubts[place]
-                if receipt.count:
-                    lost[place] += receipt.size if is_weighed else math.ceil(receipt.count * entry_weight)
-                    self._report(total, receipt.count)
-                await self._survey.read_shard(place.group, linearizable=True)
+                await self._drop(place, total, command, _Portion(weight=portion, of=weights[place], unit=unit), lost)
+                await self._survey.read_after_drop(place)
                 self._outages.pop(place.group, None)
             except DwError as error:
                 _log.warning(
@@ -123,24 +135,41 @@ class Evictor:
                 self._report(before, max(1, before.entries - (after.entries if after else 0)))
         return +lost
 
-    async def evict_deleted_buckets(self) -> bool:
-        """Forgets some deleted buckets if they overfill their room in the control group. Returns whether it did.
+    async def _drop(
+        self, place: Place, total: TrashTotal, command: DropTrash, portion: _Portion, lost: Counter[Place]
+    ) -> None:
+        """Runs the command for the place's bucket, or for the oldest of its folded ones, and adds to `lost`."""
+        buckets = [total]
+        if place.bucket.startswith(FOLDED):
+            through = self._add_tolerance(total.oldest, max(AGE_SHARE, portion.weight / max(1, portion.of)))
+            buckets, command = await self._choose_folded(place, through, portion), replace(command, through=through)
 
-        Their entries then expire.
-        """
-        if not self._meta.leads(CONTROL_GROUP):
-            return False
-        store = DeletedBuckets(self._meta, self._clock)
+        async def drop(bucket: TrashTotal) -> None:
+            own, block_weight = Place(place.group, bucket.bucket, bucket.created), min(command.bytes_max, portion.of)
+            self._doubts[own] = _Doubt(
+                before=bucket, block_weight=block_weight // len(buckets), sent_at=self._clock.monotonic()
+            )
+            addressed = replace(command, bucket=bucket.bucket, created=bucket.created)
+            receipt = await self._meta.shard(place.group, addressed, deadline=self._deadline())
+            del self._doubts[own]
+            if receipt.count:
+                lost[place] += portion.weigh(receipt.count, receipt.size)
+                self._report(bucket, receipt.count)
+            if not command.bytes_max and (deleted := find_record(self._meta.view, *own.bucket_id)):
+                await Trash(self._meta, self._clock).forget_if_empty(deleted)  # its records are a part of the gain
 
-        async def forget(bucket: DeletedBucket) -> None:
-            if not exists(self._meta.view, bucket.name, bucket.created):  # a restore may have begun meanwhile
-                age_seconds = max(0, self._clock.unix_ms() - stamp_ms(bucket.deleted)) / 1000
-                self._losses.report(bucket.name, Loss.EVICTED, bucket.entries, age_seconds, _NO_RECORDS)
-                await store.forget(bucket)
+        await for_each_concurrent(buckets, drop, at_once=BUCKETS_AT_ONCE)
+        if len(self._losses.unrecorded) >= FOLDED_MAX:  # further portions would overfill that queue
+            await self._losses.record_events()
 
-        surplus = await store.choose_surplus()
-        await for_each_concurrent(surplus, forget, at_once=BUCKETS_AT_ONCE)
-        return bool(surplus)
+    async def _choose_folded(self, place: Place, through: Stamp, portion: _Portion) -> list[TrashTotal]:
+        chosen, weight = list[TrashTotal](), 0
+        async for total in self._survey.iter_folded(place, through):
+            chosen.append(total)
+            weight += portion.weigh(total.entries, total.block_bytes)
+            if weight >= portion.weight or len(chosen) == FOLDED_MAX:
+                break
+        return chosen
 
     def _list_claims(self, weights: Weights, totals: Mapping[Place, TrashTotal]) -> list[Claim]:
         view, places = self._meta.view, defaultdict[BucketId, list[Place]](list)
@@ -150,7 +179,7 @@ class Evictor:
             Claim(
                 bucket=bucket,
                 created=created,
-                owner=(owner := find_owner(view, bucket, created)),
+                owner=(owner := self._survey.find_owner(bucket, created)),
                 weight=weight,
                 size=sum(totals[place].size for place in own),
                 bucket_quota=view.quota(Holder.BUCKET, bucket).bytes if exists(view, bucket, created) else 0,
@@ -160,9 +189,9 @@ class Evictor:
             if (weight := sum(weights[place] for place in own))
         ]
 
-    def _add_tolerance(self, oldest: Stamp) -> Stamp:
+    def _add_tolerance(self, oldest: Stamp, share: float = AGE_SHARE) -> Stamp:
         age_ms = self._clock.unix_ms() - stamp_ms(oldest)
-        return stamp_from_unix_ms(stamp_ms(oldest) + max(SPAN_MS_MIN, int(AGE_SHARE * age_ms)))
+        return stamp_from_unix_ms(stamp_ms(oldest) + max(SPAN_MS_MIN, int(share * age_ms)))
 
     def _report(self, total: TrashTotal, entries: int) -> None:
         age_seconds = max(0, self._clock.unix_ms() - stamp_ms(total.oldest)) / 1000

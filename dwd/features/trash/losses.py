@@ -18,10 +18,13 @@ from dwd.features.trash import signals
 from dwd.features.trash.core.reach import Reach
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.events.commands import RecordEvent, Severity
+from dwd.meta.core.control.events.table import BUCKET_WINDOW_EVENTS
 from dwd.meta.core.shard.trash.state import Loss
 from dwd.meta.events import record
 from dwd.meta.store.meter import LossCount
+from dwd.meta.trash.client import BUCKETS_AT_ONCE
 from dwd.meta.trash.settings import trash_seconds
+from dwd.runtime.concurrency import for_each_concurrent
 from dwd.runtime.observability.metrics import Reading
 
 FOLLOWED_MAX, ALERTS_MAX = 1_000, 50
@@ -40,8 +43,8 @@ class LossReporter:
         self._reaches = {loss: dict[str, Reach]() for loss in Loss}
         """The buckets with each kind of loss, the latest last."""
         self._short_at = -math.inf
-        self.unrecorded: dict[tuple[str, Loss], str] = {}
-        """The reasons of the events that are still to be recorded."""
+        self.unrecorded: dict[tuple[str, Loss], None] = {}
+        """The events that are still to be recorded, in order. The history would not keep more of them."""
 
     def read_lost(self) -> Reading:
         """Returns the share of its reach that each bucket has recently lost for lack of room."""
@@ -63,7 +66,7 @@ class LossReporter:
             if meta.leads(group) and not is_intended:
                 self.report(bucket, loss, count)
 
-    def report(self, bucket: str, loss: Loss, entries: int, age_seconds: float = 0.0, reason: str = "") -> None:
+    def report(self, bucket: str, loss: Loss, entries: int, age_seconds: float = 0.0) -> None:
         """Reports entries, of which the oldest was removed `age_seconds` ago."""
         reaches, now = self._reaches[loss], self._clock.monotonic()
         if loss is Loss.THINNED:
@@ -75,24 +78,24 @@ class LossReporter:
         reach.record_drop(age_seconds / period_seconds if age_seconds < period_seconds else 1.0, now)
         if len(reaches) > FOLLOWED_MAX:
             del reaches[next(iter(reaches))]
-        if now >= reach.report_at and len(self.unrecorded) < FOLLOWED_MAX:
-            self.unrecorded[bucket, loss], reach.report_at = reason or _REASONS[loss], now + HOUR_SECONDS
+        if now >= reach.report_at and len(self.unrecorded) < BUCKET_WINDOW_EVENTS:
+            self.unrecorded[bucket, loss], reach.report_at = None, now + HOUR_SECONDS
 
     async def record_events(self) -> None:
         """Stops at the first failure, so that the control group cannot hold up eviction. The next call continues."""
         with suppress(DwError):
-            for (bucket, loss), reason in list(self.unrecorded.items()):
-                await self._record_event(bucket, loss, reason)
-                del self.unrecorded[bucket, loss]
+            await for_each_concurrent(list(self.unrecorded), self._record_event, at_once=BUCKETS_AT_ONCE)
 
-    async def _record_event(self, bucket: str, loss: Loss, reason: str) -> None:
+    async def _record_event(self, unrecorded: tuple[str, Loss]) -> None:
         """Adds the loss to the cluster's history, once a day for each bucket and kind."""
+        bucket, loss = unrecorded
         what = "did not keep deleted objects" if loss is Loss.SKIPPED else "dropped entries early"
         event = RecordEvent(
             kind=f"bucket.{loss}",
-            text=f"the trash of bucket {bucket} {what}, because {reason}",
+            text=f"the trash of bucket {bucket} {what}, because {_REASONS[loss]}",
             about=(subjects.bucket(bucket),),
             severity=Severity.INFO if loss is Loss.THINNED else Severity.WARNING,
             key=f"{loss}.{self._clock.unix_ms() // DAY_MS}.{bucket}",
         )
         await record(self._meta, event, deadline=self._clock.monotonic() + CALL_SECONDS)
+        del self.unrecorded[unrecorded]

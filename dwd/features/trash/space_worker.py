@@ -27,6 +27,7 @@ from dwd.features.trash.disks import LocalDisks
 from dwd.features.trash.eviction import Evictor
 from dwd.features.trash.losses import LossReporter
 from dwd.features.trash.survey import Place, compute_reach_seconds, get_survey
+from dwd.meta.core.shard.queries import QUERY_PAGE_MAX
 from dwd.meta.disk.reclaiming import KIND, Reclaimable
 from dwd.meta.disk.vacuum_worker import VacuumWorker
 from dwd.meta.records import Records
@@ -43,7 +44,10 @@ TIGHT_BYTES = 8 * GIB
 """The room below which a disk is measured more often."""
 TIGHT_SECONDS, ROOMY_SECONDS = 1.0, 5.0
 SECONDS_PER_BUCKET, SHORT_SECONDS_PER_BUCKET = 0.002, 0.0002
-"""Each bucket with a trash lengthens the pause, because a pass reads it. Less so while a disk is short of space."""
+"""Each bucket with a trash lengthens the pause, because a pass reads it. Less so while a disk is short of space.
+
+A folded bucket only delays the next reading of its shard, so the disks are still measured as often.
+"""
 QUIET_SECONDS = 15.0
 """How often an idle node with a trash checks whether another program fills its disks."""
 REMOTE_SECONDS = 600.0
@@ -78,7 +82,10 @@ class TrashSpaceWorker:
     async def work(self) -> Progress:
         """Measures the disks, and takes the next step for one that is short of space."""
         self.losses.report_from_shards(self._context.get(Databases).meter.pop_losses())
-        await self._survey.refresh(remote_seconds=ROOMY_SECONDS if self._is_short else REMOTE_SECONDS)
+        remote_seconds = ROOMY_SECONDS if self._is_short else REMOTE_SECONDS
+        await self._survey.refresh(
+            remote_seconds=remote_seconds, seconds_per_page=QUERY_PAGE_MAX * self._get_seconds_per_bucket()
+        )
         self._follow_blocks(self.evictor.report_late_drops())
         devices = await self._measure_devices()
         unhelped = self._find_unhelped(devices)
@@ -91,6 +98,8 @@ class TrashSpaceWorker:
         self._is_short = any(space.room < space.wanted and space.weight for space in devices.values())
         excesses = {key: self._headrooms[key].plan_step(space, now) for key, space in spaces.items()}
         is_stalled = any(self._headrooms[key].is_waiting and space.is_settled for key, space in devices.items())
+        if any(excesses.values()) and self._survey.count_unnamed() >= QUERY_PAGE_MAX:
+            await self._survey.refresh(remote_seconds=remote_seconds)  # old figures may lack whoever churns now
         if excess := excesses.pop(METADATA, 0):
             await self._evict_rows(spaces[METADATA], excess)
         if any(excesses.values()) and not self._sweep.is_busy:
@@ -101,14 +110,15 @@ class TrashSpaceWorker:
             for worker in (UpkeepWorker, GcWorker, CompactionWorker):
                 self._context.workers.wake(worker.name)
         await self._publish_report(spaces, devices)
-        has_more |= await self.evictor.evict_deleted_buckets()
         await self.losses.record_events()
         is_tight = self._is_short or any(space.room < TIGHT_BYTES for space in spaces.values())
         pause = TIGHT_SECONDS if is_tight else ROOMY_SECONDS
-        is_urgent = self._is_short or self._headrooms[METADATA].is_waiting
-        per_bucket = SHORT_SECONDS_PER_BUCKET if is_urgent else SECONDS_PER_BUCKET
-        self.idle_seconds = pause + per_bucket * len(self._survey.list_totals())
+        self.idle_seconds = pause + self._get_seconds_per_bucket() * len(self._survey.list_totals())
         return Progress.BUSY if has_more else Progress.IDLE
+
+    def _get_seconds_per_bucket(self) -> float:
+        is_urgent = self._is_short or self._headrooms[METADATA].is_waiting
+        return SHORT_SECONDS_PER_BUCKET if is_urgent else SECONDS_PER_BUCKET
 
     async def _evict_rows(self, space: DiskSpace, excess: int) -> None:
         headroom, weigh = self._headrooms[METADATA], self._survey.weigh_local_rows
@@ -122,7 +132,7 @@ class TrashSpaceWorker:
 
     def _count_released_pages(self) -> None:
         databases = self._context.get(Databases)
-        for group in filter(self._context.meta.position, self._survey.shards):
+        for group in filter(self._context.meta.position, (CONTROL_GROUP, *self._survey.shards)):
             with suppress(DwError):  # the replica has left this node
                 used = databases.readers(group).run_in_transaction(measure_used_bytes)
                 self._released_row_bytes += max(0, self._used_bytes.get(group, used) - used)
@@ -167,7 +177,7 @@ class TrashSpaceWorker:
     async def _measure_devices(self) -> dict[int, DiskSpace]:
         """Returns the space of each file system that has writable devices."""
         views, weight = self._context.topology.devices(), sum(self._survey.weigh_blocks().values())
-        stored = max(1, weight, sum(usage.stored for shard in self._survey.shards.values() for usage in shard.usage))
+        stored = max(1, weight, self._survey.sum_stored())
         by_file_system: defaultdict[int, list[DeviceReport]] = defaultdict(list)
         if weight or self._is_reclaiming:  # its free space may be a second old, and lack a volume that has just gone
             await self._context.blocks.devices(recount=True)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import asdict, replace
 from functools import cache, partial
@@ -46,18 +47,21 @@ class DiskUsageServicer(usage_pb2_grpc.DiskUsageServicer):
         else:
             rows = await self._list_buckets(request.after, scope)
         buckets = {row.name: row for row in rows}
-        trash = await Trash(self._meta, self._context.clock).totals(request.bucket)
-        trashed = (total.bucket for total in trash if is_bucket_in_scope(scope, total.bucket))
-        names = sorted(name for name in {*buckets, *trashed} if name > request.after)
+        deleted, deleted_bytes = Counter[str](), Counter[str]()
+        async for total in Trash(self._meta, self._context.clock).iter_totals(request.bucket, request.after):
+            if len(deleted) > BUCKETS_PER_PAGE:
+                break
+            if is_bucket_in_scope(scope, total.bucket):
+                deleted[total.bucket] += total.entries
+                deleted_bytes[total.bucket] += total.size
+        names = sorted(name for name in {*buckets, *deleted} if name > request.after)
         page = pb.UsagePage(next_after=names[BUCKETS_PER_PAGE - 1] if len(names) > BUCKETS_PER_PAGE else "")
         entries = {
             name: page.entries.add(name=name, created_unix_ms=stamp_ms(buckets[name].created) if name in buckets else 0)
             for name in names[:BUCKETS_PER_PAGE]
         }
-        for total in trash:
-            if total.bucket in entries:
-                entries[total.bucket].deleted += total.entries
-                entries[total.bucket].deleted_bytes += total.size
+        for name, entry in entries.items():
+            entry.deleted, entry.deleted_bytes = deleted[name], deleted_bytes[name]
         await map_concurrent(group_buckets_by_shard(self._meta, entries), self._require_backfill)
         await self._add_counters(entries, buckets)
         return page

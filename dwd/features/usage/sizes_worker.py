@@ -6,7 +6,7 @@ from collections import Counter
 
 from dwd.base.ids import CONTROL_GROUP
 from dwd.features.context import FeatureContext
-from dwd.features.trash.survey import Survey
+from dwd.features.trash.survey import FOLDED, Survey
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.busiest import NAMED_MAX, OTHER
 from dwd.runtime.observability.metrics import Audience, Reading
@@ -46,9 +46,9 @@ class BucketSizeWorker:
         for usage in self._survey.list_usage():
             sizes[usage.bucket] += usage.bytes + usage.upload_bytes
         for total in self._survey.list_totals():
-            sizes[total.bucket] += total.size
+            sizes[OTHER if total.bucket.startswith(FOLDED) else total.bucket] += total.size
         self._sizes = keep_largest(sizes)
-        self.idle_seconds = SAMPLE_SECONDS + SECONDS_PER_BUCKET * len(sizes)
+        self.idle_seconds = SAMPLE_SECONDS + SECONDS_PER_BUCKET * (len(sizes) + self._survey.count_unnamed())
         return Progress.IDLE
 
 

@@ -1,12 +1,10 @@
 """Stores what a deleted bucket needs to return, for as long as it has entries in the trash.
 
-Its record's secret is the bucket's encryption key, so keyring rotation covers it.
+Its record's secret is the bucket's encryption key, so keyring rotation covers it. No count limits these records, so
+whatever reads those of all names must do so a page at a time.
 """
 
 from __future__ import annotations
-
-import math
-from collections import Counter
 
 from dwd.base.clock import Clock
 from dwd.base.frozen import frozen
@@ -15,7 +13,6 @@ from dwd.base.json_form import from_json
 from dwd.base.policy import Policy
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.commands import Quota
-from dwd.meta.core.control.records.table import RECORDS_MAX
 from dwd.meta.core.control.rows import AtRest
 from dwd.meta.core.shard.bundles.members import is_member_name
 from dwd.meta.core.shard.rows import OwnedBlock
@@ -25,10 +22,6 @@ from dwd.net.keys.keyring import Keyring
 
 KIND = "trash.bucket"
 PIECE_KIND = "trash.configuration"
-RECORDS_KEPT = RECORDS_MAX // 4
-"""The room for both kinds in the control group. Compliance may take half of its records, and others need the rest."""
-FORGOTTEN_SHARE = 0.01
-"""The number of buckets that go together, as a share of that room. It makes reading all records rare."""
 PAGE_ROWS_MIN = 500
 """A page with fewer records is the last. The first page is cached."""
 
@@ -43,11 +36,13 @@ class DeletedBucket:
     """Who deleted it. It is empty if another region did."""
     access_key: str
     entries: int
-    """How many entries it had in the trash when it was deleted."""
+    """How many entries it had in the trash when it was deleted. Only release 1.5 reads it."""
     seconds: int | None
     """Its own `trash.period`, if it had one."""
     is_returning: bool = False
     """Whether a restore has begun. The bucket may then exist again, without all of its settings."""
+    record_bytes: int = 0
+    """About what its records take on each node's metadata disk. Release 1.5 did not store it."""
 
     @property
     def record_name(self) -> str:
@@ -83,34 +78,14 @@ class DeletedBuckets:
         await self.pieces.trim(0, prefix=f"{bucket.record_name}/")
         await self.records.remove(bucket.record_name)
 
-    async def choose_surplus(self) -> list[DeletedBucket]:
-        """Returns the next buckets to forget if their records exceed the room: the oldest of owners with the most."""
-        view = self._meta.view
-        if not view.has_records(KIND) or view.count_records(KIND) + view.count_records(PIECE_KIND) <= RECORDS_KEPT:
-            return []
-        deleted = [kept.value async for kept in self.records.each()]
-        counts, ranked = Counter[str](), list[tuple[int, DeletedBucket]]()
-        for bucket in sorted(deleted, key=lambda bucket: -bucket.deleted):
-            if not exists(view, bucket.name, bucket.created):
-                counts[bucket.owner] += 1
-                ranked.append((counts[bucket.owner], bucket))
-        ranked.sort(key=lambda pair: (-pair[0], pair[1].deleted))
-        return [bucket for _, bucket in ranked[: math.ceil(FORGOTTEN_SHARE * RECORDS_KEPT)]]
 
-
-def list_records(view: ControlView, name: str = "") -> list[DeletedBucket]:
-    """Returns the records, newest first, including those of buckets whose deletion or return is unfinished."""
-    prefix = f"{KIND}/{name}/" if name else f"{KIND}/"
+def list_records(view: ControlView, name: str) -> list[DeletedBucket]:
+    """Returns a name's records, newest first, including those of buckets whose deletion or return is unfinished."""
+    prefix = f"{KIND}/{name}/"
     rows = view.records(prefix)
     if len(rows) >= PAGE_ROWS_MIN:
         rows = tuple(filter(None, map(view.find_record, view.list_record_paths(prefix))))
     return sorted((from_json(DeletedBucket, row.body) for row in rows), key=lambda bucket: -bucket.deleted)
-
-
-def list_identities(view: ControlView) -> list[tuple[str, int]]:
-    """Returns the name and the creation of each record's bucket, without reading the records."""
-    paths = (path.split("/") for path in view.list_record_paths(f"{KIND}/"))
-    return [(name, int(created)) for _, name, created in paths]
 
 
 def find_record(view: ControlView, name: str, created: int) -> DeletedBucket | None:
@@ -127,23 +102,26 @@ def find_owner(view: ControlView, name: str, created: int) -> str:
     return deleted.owner if (deleted := find_record(view, name, created)) else ""
 
 
-def list_deleted_buckets(view: ControlView, name: str = "") -> list[DeletedBucket]:
-    """Returns the deleted buckets that can return, or those of one name, newest first."""
-    return [
-        bucket
-        for bucket in list_records(view, name)
-        if bucket.is_returning or not exists(view, bucket.name, bucket.created)
-    ]
+def list_deleted_buckets(view: ControlView, name: str) -> list[DeletedBucket]:
+    """Returns the deleted buckets of this name that can return, newest first."""
+    return [bucket for bucket in list_records(view, name) if can_return(view, bucket)]
+
+
+def can_return(view: ControlView, bucket: DeletedBucket) -> bool:
+    return bucket.is_returning or not exists(view, bucket.name, bucket.created)
 
 
 def is_block_of_deleted_bucket(view: ControlView, name: str, block: BlockId) -> bool:
     """Returns whether the block's time of writing places it in a deleted bucket, and not in one that has its name now.
 
     Such a block must not take the present bucket's policy, nor be encrypted with its key for a remote tier.
+    Of a name with very many deleted buckets, every block counts that is older than the last deletion.
     """
     if not view.has_records(KIND):
         return False
     row, written_ms = view.bucket(name), stamp_ms(Stamp(int.from_bytes(block[:8])))
+    if newest := _find_newest_of_many(view, name):
+        return row is None or written_ms < stamp_ms(max(newest.deleted, row.created))
     return any(
         row is None or stamp_ms(former.created) <= written_ms < stamp_ms(max(former.deleted, row.created))
         for former in list_records(view, name)
@@ -160,10 +138,21 @@ def is_owned_by_deleted_bucket(view: ControlView, owned: OwnedBlock) -> bool:
     first = owned.original or owned.stored.block
     if not is_member_name(first):
         return is_block_of_deleted_bucket(view, owned.bucket, first)
-    if owned.storage_class and view.has_records(KIND) and list_deleted_buckets(view, owned.bucket):
+    if (
+        owned.storage_class
+        and view.has_records(KIND)
+        and (_find_newest_of_many(view, owned.bucket) or list_deleted_buckets(view, owned.bucket))
+    ):
         return True
     return is_block_of_deleted_bucket(view, owned.bucket, owned.stored.block)
 
 
 def exists(view: ControlView, name: str, created: int) -> bool:
     return (row := view.bucket(name)) is not None and row.created == created
+
+
+def _find_newest_of_many(view: ControlView, name: str) -> DeletedBucket | None:
+    """Returns the name's newest record if it has more than a page of them, which is too many to read for each block."""
+    prefix = f"{KIND}/{name}/"
+    row = view.read_last_record(prefix) if len(view.records(prefix)) >= PAGE_ROWS_MIN else None
+    return None if row is None else from_json(DeletedBucket, row.body)

@@ -10,6 +10,7 @@ from dwd.base.clock import Clock
 from dwd.base.ids import GroupId, Stamp
 from dwd.base.limits import CALL_SECONDS
 from dwd.meta.client import MetaClient
+from dwd.meta.core.shard.queries import QUERY_PAGE_MAX
 from dwd.meta.core.shard.trash.commands import (
     DropTrash,
     GetTrashTotals,
@@ -18,11 +19,13 @@ from dwd.meta.core.shard.trash.commands import (
     TrashEntry,
     TrashPage,
     TrashTotal,
+    TrashTotals,
 )
-from dwd.meta.trash.buckets import DeletedBuckets, list_deleted_buckets
+from dwd.meta.trash.buckets import DeletedBucket, DeletedBuckets, can_return
 from dwd.meta.trash.settings import trash_seconds
-from dwd.runtime.concurrency import map_concurrent
+from dwd.runtime.concurrency import iter_with_pauses, map_concurrent
 
+BUCKETS_AT_ONCE = 32
 _NO_BUCKET = "-"
 """A name from which nothing is ever removed. Its trash is complete since the shard has had one."""
 
@@ -60,22 +63,23 @@ class Trash:
                 return
             query = replace(query, after=page.next)
 
-    async def shard_totals(self, group: GroupId, bucket: str = "") -> list[TrashTotal]:
-        totals, more = list[TrashTotal](), True
-        while more:
-            query = GetTrashTotals(bucket=bucket, after=totals[-1].bucket if totals else "")
-            page = await self._meta.read_group(group, query, deadline=self._deadline())
-            totals, more = [*totals, *page.buckets], page.more
-        return totals
+    def iter_shard_totals(self, group: GroupId, after: str = "") -> AsyncIterator[TrashTotal]:
+        def read(after: str) -> Awaitable[TrashTotals]:
+            return self._meta.read_group(group, GetTrashTotals(after=after), deadline=self._deadline())
 
-    async def totals(self, bucket: str = "") -> list[TrashTotal]:
-        """Returns the totals of every bucket that has entries, or of those with one name."""
-        sums: dict[tuple[str, int], TrashTotal] = {}
-        for of_shard in await self._ask_shards(bucket, lambda group: self.shard_totals(group, bucket)):
-            for total in of_shard:
-                name = (total.bucket, total.created)
-                sums[name] = _add_totals(sums[name], total) if name in sums else total
-        return [sums[name] for name in sorted(sums)]
+        return iter_totals(read, after)
+
+    def iter_totals(self, bucket: str = "", after: str = "") -> AsyncIterator[TrashTotal]:
+        """Yields the totals of every bucket that has entries, or of those with one name, after a name or position."""
+
+        def read(after: str) -> Awaitable[TrashTotals]:
+            query = GetTrashTotals(bucket=bucket, after=after)
+            return self._meta.retry_on_wrong_shard(lambda: self._sum_shards(query), deadline=self._deadline())
+
+        return iter_totals(read, after)
+
+    async def totals(self, bucket: str, after: str = "") -> list[TrashTotal]:
+        return [total async for total in self.iter_totals(bucket, after)]
 
     async def read_reach(self, bucket: str, created: Stamp) -> Reach:
         async def read(group: GroupId) -> Reach:
@@ -104,16 +108,34 @@ class Trash:
 
         while more:
             more = any(await self._ask_shards(command.bucket, drop))
-        await self.forget_emptied_buckets(command.bucket)
+        records = DeletedBuckets(self._meta, self._clock).records
+        async for kept in records.each(command.bucket and f"{command.bucket}/{command.created or ''}"):
+            await self.forget_if_empty(kept.value)
         return dropped
 
-    async def forget_emptied_buckets(self, name: str = "") -> None:
-        """Deletes the keys and settings of the deleted buckets that have no entries."""
-        if deleted := list_deleted_buckets(self._meta.view, name):
-            left = {(total.bucket, total.created) for total in await self.totals(name)}
-            for bucket in deleted:
-                if (bucket.name, bucket.created) not in left:
-                    await DeletedBuckets(self._meta, self._clock).forget(bucket)
+    async def forget_if_empty(self, bucket: DeletedBucket) -> None:
+        """Deletes the key and the settings of a deleted bucket, unless it has entries."""
+        query = ListTrash(bucket=bucket.name, created=bucket.created, by_time=True, limit=1)
+        if can_return(self._meta.view, bucket):
+            page = await self.page(query)
+            if not page.entries and page.next is None:
+                await DeletedBuckets(self._meta, self._clock).forget(bucket)
+
+    async def _sum_shards(self, query: GetTrashTotals) -> TrashTotals:
+        """Returns one page. The shards are in the order of names, so those beyond its last name are not read."""
+        sums, last = dict[str, TrashTotal](), None
+        for group in self._meta.holders(query.bucket) if query.bucket else self._meta.shards():
+            if last and group not in self._meta.holders(last.bucket):
+                break
+            page = await self._meta.read_group(group, query, deadline=self._deadline())
+            for total in page.buckets:
+                sums[total.position] = add_totals(sums.get(total.position), total)
+            if page.more:
+                last = min(page.buckets[-1], last or page.buckets[-1], key=lambda total: total.position)
+            elif not last and len(sums) >= QUERY_PAGE_MAX:
+                last = sums[max(sums)]
+        certain = (sums[position] for position in sorted(sums) if not last or position <= last.position)
+        return TrashTotals(buckets=tuple(certain), more=last is not None)
 
     async def _ask_shards[A](self, bucket: str, ask: Callable[[GroupId], Awaitable[A]]) -> list[A]:
         async def ask_all() -> list[A]:
@@ -151,11 +173,24 @@ class Trash:
         return self._clock.monotonic() + CALL_SECONDS
 
 
+async def iter_totals(read: Callable[[str], Awaitable[TrashTotals]], after: str = "") -> AsyncIterator[TrashTotal]:
+    """Yields the totals of all pages, and lets other tasks run in between. `read` gets the last position."""
+    while True:
+        page = await read(after)
+        async for total in iter_with_pauses(page.buckets):
+            yield total
+        if not page.more:
+            return
+        after = page.buckets[-1].position
+
+
 def _time_order(cursor: TrashCursor) -> tuple[int, str, int]:
     return cursor.entry.removed, cursor.key, cursor.entry.modified
 
 
-def _add_totals(left: TrashTotal, right: TrashTotal) -> TrashTotal:
+def add_totals(left: TrashTotal | None, right: TrashTotal) -> TrashTotal:
+    if left is None:
+        return right
     return replace(
         left,
         entries=left.entries + right.entries,

@@ -115,7 +115,6 @@ _BY_REASON = {
     """,
     "It counts a whole table, for which SQLite reads pages and decodes no row.": """
         control.buckets.create_bucket READS buckets
-        control.records.table._apply_record_changes READS records
         control.users.create_user READS users
         shard.cursors.set_cursor READS cursors
         shard.read_blocks.read_shard_counts READS drains
@@ -139,6 +138,7 @@ _BY_REASON = {
         control.read.list_admin_users READS users
         control.read.list_deleting_buckets READS buckets
         control.read.oldest_access_key SORTS access_keys
+        control.records.table._require_room READS records
         control.records.table.count_records READS records
         control.records.table.list_paths READS records
         control.replication.local_changes.start_replication READS access_keys

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from contextlib import ExitStack
 from dataclasses import replace
 from itertools import product
 from pathlib import Path
 from types import SimpleNamespace
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import ANY, AsyncMock, Mock
 
 import pytest
 
@@ -26,7 +26,7 @@ from dwd.base.units import DAY_MS, GIB, KIB, MIB
 from dwd.base.versions import Versioning
 from dwd.blocks.store import ErasureBlockStore
 from dwd.cluster.decommission.rpc.node_reports import decode_spaces
-from dwd.features.trash import bundle_sweep, doctor, emptied_worker, losses, space_worker
+from dwd.features.trash import api, bundle_sweep, doctor, emptied_worker, losses, space_worker, survey
 from dwd.features.trash.api import add_trash
 from dwd.features.trash.core.emptying import Emptying, ObjectCount, add_occasion
 from dwd.features.trash.core.headroom import DiskSpace, Headroom
@@ -42,12 +42,13 @@ from dwd.meta.core.shard.trash.state import Loss
 from dwd.meta.disk import reclaiming
 from dwd.meta.disk.shortages import DiskShortage
 from dwd.meta.store.databases import Databases
-from dwd.meta.trash import buckets
+from dwd.meta.trash import buckets, expiry
 from dwd.meta.trash.client import Trash
 from dwd.meta.trash.settings import TRASH_PERIOD
 from dwd.objects.core.headers import ObjectHeaders
 from dwd.objects.values import CopySource
 from dwd.pb.admin.v1 import admin_pb2 as pb
+from dwd.pb.admin.v1.trash_pb2 import ListTrashBucketsRequest
 from dwd.runtime.worker import Progress, Worker
 from tests.support.fakes.alert_bench import Bench
 from tests.support.fakes.features import FakeContext
@@ -204,6 +205,7 @@ async def test_deletions_on_a_full_metadata_disk_are_reported_by_bucket(alerts: 
 
 
 async def test_events_are_tried_once_a_pass_until_the_control_group_answers(site: Site, monkeypatch) -> None:
+    monkeypatch.setattr(losses, "BUCKETS_AT_ONCE", 1)
     worker = await site.start()
     for bucket in BUCKETS:
         worker.losses.report(bucket, Loss.SKIPPED, 1)
@@ -497,7 +499,7 @@ async def test_inline_entries_give_way_while_that_frees_pages(site: Site, frees_
     for _ in range(20):
         await settle(worker)
         if frees_pages:
-            site.metadata.reusable = rows - (await Trash(site.node.meta, CLOCK).totals())[0].meta_bytes
+            site.metadata.reusable = rows - (await Trash(site.node.meta, CLOCK).totals(""))[0].meta_bytes
     assert len(await site.list_trash()) in (range(70, 111) if frees_pages else range(135, 150))
 
 
@@ -530,40 +532,95 @@ async def test_refused_write_waits_only_while_the_trash_has_space(site: Site, mo
         await waiter.retry(AsyncMock(), refusal, soon())
 
 
-async def test_deleted_bucket_stays_while_another_owner_deletes_too_many(
-    alerts: Bench, site: Site, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(buckets, "RECORDS_KEPT", 8)
-    monkeypatch.setattr(buckets, "PAGE_ROWS_MIN", 2)
-    monkeypatch.setattr(table, "PAGE_MAX", 2)
+async def delete_buckets(site: Site, names: Sequence[str], *, size: int = SIZE, document_bytes: int = 0) -> None:
+    """Has the user `tests` create, fill and delete each bucket, one after the other."""
     service, meta = site.node.service, site.node.meta
     await meta.control(CreateUser(name="tests"), deadline=soon())
-    await site.churn("aaa", 1)
-    await service.delete_bucket(ADMIN, "aaa", deadline=soon())
-    for name in (f"test{number}" for number in range(5)):
+    for name in names:
         await service.create_bucket(replace(ADMIN, user="tests"), name, deadline=soon())
-        await site.churn(name, 2)
+        if document_bytes:
+            await meta.set_bucket_document(name, "a", bytes(document_bytes), fenced=False, deadline=soon())
+        await site.put(0, size, name)
+        await site.delete(0, name)
         await service.delete_bucket(ADMIN, name, deadline=soon())
-        if name == "test2":
-            worker = await site.start()
-            assert len(buckets.list_deleted_buckets(meta.view)) == 4
-            await alerts.is_quiet("TrashShrinking")
-        elif name == "test3":
-            await settle(worker)
-            assert dict((await alerts.fires("TrashShrinking")).labels) == {"bucket": "test0"}
-    await settle(worker)
-    assert [bucket.name for bucket in buckets.list_deleted_buckets(meta.view)] == ["test4", "test3", "test2", "aaa"]
-    events = meta.view.events(ListEvents(kinds=("bucket.trash_evicted",))).events
-    assert [event.about for event in events] == [(subjects.bucket("test0"),), (subjects.bucket("test1"),)]
+        site.used += size // SIZE
 
 
-async def test_many_deleted_buckets_do_not_hold_up_a_disk_that_is_short(site: Site, monkeypatch) -> None:
-    await site.fill_trash()
+async def list_trashed_buckets(site: Site) -> list[str]:
+    return [total.bucket for total in await Trash(site.node.meta, CLOCK).totals("")]
+
+
+@pytest.fixture
+def small_pages(monkeypatch: pytest.MonkeyPatch) -> None:
+    for module in ("meta.core.shard.trash.read", "meta.trash.client", "features.trash.survey"):
+        monkeypatch.setattr(f"dwd.{module}.QUERY_PAGE_MAX", 2)
+    monkeypatch.setattr(survey, "NAMED_MAX", 1)
+    monkeypatch.setattr(table, "PAGE_MAX", 2)
+    monkeypatch.setattr(table, "RECORDS_MAX", 8)
+    monkeypatch.setattr(expiry, "BUCKETS_A_BATCH", 3)
+
+
+@pytest.mark.usefixtures("small_pages")
+async def test_deleted_buckets_give_way_only_for_room_and_each_is_reported(site: Site, monkeypatch) -> None:
+    monkeypatch.setattr(losses, "FOLLOWED_MAX", 1)
+    meta, names = site.node.meta, [f"a-test{number:02}" for number in range(20)]
+    await site.put(0, SIZE - 1), await site.delete(0)
+    await site.node.service.delete_bucket(ADMIN, "aaa", deadline=soon())
+    await site.churn("zzz", 3)
+    await delete_buckets(site, names)
     worker = await site.start()
-    (total, *_), site.free = worker._survey.list_totals(), 1
-    monkeypatch.setattr(worker._survey, "list_totals", lambda: [total] * (buckets.RECORDS_KEPT // 2))
-    await settle(worker)
-    assert worker.idle_seconds < 10
+    await site.run(worker)
+    assert await list_trashed_buckets(site) == [*names, "aaa", "zzz"]
+    assert len(worker._survey.list_totals()) == 4  # the largest deleted one, one for each owner, and zzz
+    site.free, site.seconds_ahead = 1, 100
+    await site.run(worker)
+    left = await list_trashed_buckets(site)
+    gone = [name for name in names if name not in left]
+    assert (gone, left[-2:], await Trash(meta, CLOCK).totals("zzz")) == (names[: len(gone)], ["aaa", "zzz"], [ANY])
+    assert 5 <= len(gone) <= 15
+    events = meta.view.events(ListEvents(kinds=("bucket.trash_evicted",))).events
+    assert sorted(event.about for event in events) == [(subjects.bucket(name),) for name in gone]
+
+
+@pytest.mark.usefixtures("small_pages")
+async def test_large_settings_of_deleted_buckets_give_way_on_the_metadata_disk(site: Site) -> None:
+    await site.fill_trash(2 * KIB)
+    await delete_buckets(site, [f"test{number:02}" for number in range(20)], size=1, document_bytes=100 * KIB)
+    worker = await site.start()
+    site.metadata.free = disk_reserve_bytes(site.metadata.total)
+    for _ in range(20):
+        await settle(worker)
+    left = len(await list_trashed_buckets(site)) - len(BUCKETS)
+    assert (await site.list_trash(), site.node.meta.view.count_records(buckets.KIND)) == (list(range(20)), left)
+    assert left <= 15
+
+
+@pytest.mark.usefixtures("small_pages")
+async def test_deleted_buckets_are_listed_and_expire_a_page_at_a_time(site: Site, monkeypatch) -> None:
+    monkeypatch.setattr(api, "PAGE_ENTRIES", 3)
+    meta, names = site.node.meta, ["abc", *["abc-d"] * 5, "abcd", "zzy", "zzy.a"]
+    await delete_buckets(site, names, size=1)
+    context = SimpleNamespace(meta=meta, clock=CLOCK, deadline=soon)
+    listed, after = [], "a b"
+    while after:
+        page = await api.TrashServicer(context).ListTrashBuckets(ListTrashBucketsRequest(after=after), None)
+        listed, after = [*listed, *(info.bucket for info in page.buckets if info.deleted_unix_ms)], page.next_after
+    assert listed == names
+    assert len(await Trash(meta, CLOCK).totals("abc-d")) == 5
+    for days, records in ((6, len(names)), (8, 0)):
+        clock = SimpleNamespace(monotonic=CLOCK.monotonic, unix_ms=lambda days=days: CLOCK.unix_ms() + days * DAY_MS)
+        await expiry.TrashExpiry(meta, clock).expire(list(meta.shards()))
+        assert len(await list_trashed_buckets(site)) == meta.view.count_records(buckets.KIND) == records
+
+
+async def test_blocks_of_many_deleted_namesakes_are_told_from_those_of_the_present_bucket(site, monkeypatch) -> None:
+    monkeypatch.setattr(buckets, "PAGE_ROWS_MIN", 2)
+    monkeypatch.setattr(buckets, "list_records", Mock(side_effect=AssertionError))
+    view, before = site.node.meta.view, stamp_from_unix_ms(CLOCK.unix_ms())
+    await delete_buckets(site, ["tests"] * 3, size=1)
+    await site.node.service.create_bucket(ADMIN, "tests", deadline=soon())
+    for written, is_deleted in ((before, True), (stamp_from_unix_ms(CLOCK.unix_ms() + 1_000), False)):
+        assert buckets.is_block_of_deleted_bucket(view, "tests", written.to_bytes(8) + bytes(8)) is is_deleted
 
 
 def test_status_counts_as_free_only_what_clients_can_write() -> None:

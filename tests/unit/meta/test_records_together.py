@@ -7,12 +7,14 @@ from pathlib import Path
 
 import pytest
 
-from dwd.base.errors import DwError
+from dwd.base import gates
+from dwd.base.errors import Busy, DwError
 from dwd.base.ids import CONTROL_GROUP
 from dwd.meta.core.control.events.commands import ListEvents, RecordEvent
 from dwd.meta.core.control.records import table
 from dwd.meta.core.control.records.commands import ABSENT, ListRecords, SetRecord, SetRecords
 from dwd.meta.core.migrations.commands import SetVersion
+from dwd.meta.trash.buckets import KIND, PIECE_KIND
 from tests.support.fakes.meta_group import Group
 
 EVENT = RecordEvent(kind="alert.firing", text="Something is wrong")
@@ -56,3 +58,17 @@ def test_nothing_changes_when_a_part_is_refused(
         control.send(command)
     assert refused.value.code.endswith(f".{code}")
     assert kept(control) == (["a"], [])
+
+
+def test_deleted_buckets_count_toward_the_limit_only_before_version_23(control: Group, monkeypatch) -> None:
+    monkeypatch.setattr(table, "RECORDS_MAX", 2)
+    deleted = tuple(SetRecord(path=f"{kind}/b/1", body=b"1") for kind in (KIND, PIECE_KIND))
+    for version in range(table.TOGETHER_VERSION + 1, gates.UNCOUNTED_TRASH + 1):
+        with pytest.raises(Busy):
+            control.send(SetRecords(records=deleted))
+        control.send(SetVersion(version=version))
+    control.send(SetRecords(records=deleted))
+    control.send(SetRecord(path="trash.emptied/b", body=b"1"))
+    with pytest.raises(Busy):
+        control.send(NEW)
+    control.send(SetRecord(path=f"{KIND}/c/1", body=b"1"))

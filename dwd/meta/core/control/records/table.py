@@ -26,6 +26,8 @@ VERSION = gates.RECORDS
 TOGETHER_VERSION = gates.RECORD_TRANSACTIONS
 """The first version of the control group in which one command can change several records."""
 RECORDS_MAX = 200_000
+_TRASH_FIRST, _TRASH_END = "trash.bucket/", "trash.configuration0"
+"""The paths of deleted buckets (`dwd.meta.trash.buckets`). The room on the disks limits those, and no count."""
 PAGE_MAX = 1_000
 PAGE_BYTES = 512 * 1024
 """The size limit of a page. The record that exceeds the limit is the last one on the page."""
@@ -94,6 +96,12 @@ def find_record(reader: Reader, path: str) -> RecordRow | None:
     return None if row is None else RecordRow(path=path, revision=row[0], body=row[1], sealed=row[2])
 
 
+def find_last_record(reader: Reader, prefix: str) -> RecordRow | None:
+    statement = "SELECT path FROM records WHERE path >= ? AND path < ? ORDER BY path DESC LIMIT 1"
+    row = reader.row(statement, (prefix, prefix + "\U0010ffff"))
+    return None if row is None else find_record(reader, row[0])
+
+
 def list_paths(reader: Reader, prefix: str) -> list[str]:
     statement = "SELECT path FROM records WHERE path >= ? AND path < ? ORDER BY path"
     return [path for (path,) in reader.rows(statement, (prefix, prefix + "\U0010ffff"))] if is_supported(reader) else []
@@ -108,9 +116,7 @@ def count_records(reader: Reader, kind: str) -> int:
 def _apply_record_changes(control: Control, changes: Sequence[SetRecord], at: At) -> list[bool]:
     """Validates all changes, then applies them. Returns for each whether its record existed."""
     tx, before = control.tx, [_validate_change(control, change) for change in changes]
-    added = sum(bool(change.body) - (sealed is not None) for change, sealed in zip(changes, before, strict=True))
-    if added > 0 and (tx.row("SELECT count(*) FROM records") or (0,))[0] + added > RECORDS_MAX:
-        raise Busy("meta.records", f"control keeps {RECORDS_MAX} records", hint="prune old backups")
+    _require_room(tx, changes, before)
     for change, sealed in zip(changes, before, strict=True):
         if change.body:
             row = (change.path, at.index, change.body, (sealed or b"") if change.sealed is None else change.sealed)
@@ -120,6 +126,22 @@ def _apply_record_changes(control: Control, changes: Sequence[SetRecord], at: At
         replicate_record(control, change.path, at)
     control.touched.add(Part.RECORDS)
     return [sealed is not None for sealed in before]
+
+
+def _require_room(tx: Tx, changes: Sequence[SetRecord], before: Sequence[bytes | None]) -> None:
+    """Raises Busy if the changes would exceed RECORDS_MAX."""
+    counts_trash = not has_version(tx, gates.UNCOUNTED_TRASH)
+    added = sum(
+        bool(change.body) - (sealed is not None)
+        for change, sealed in zip(changes, before, strict=True)
+        if counts_trash or not _TRASH_FIRST <= change.path < _TRASH_END
+    )
+    if added <= 0:
+        return
+    statement = "SELECT (SELECT count(*) FROM records WHERE path < ?) + (SELECT count(*) FROM records WHERE path >= ?)"
+    ((count,),) = tx.rows(statement, ("", "") if counts_trash else (_TRASH_FIRST, _TRASH_END))
+    if count + added > RECORDS_MAX:
+        raise Busy("meta.records", f"control keeps {RECORDS_MAX} records", hint="prune old backups")
 
 
 def _validate_change(control: Control, change: SetRecord) -> bytes | None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from enum import IntEnum
 
 from dwd.base.frozen import fast_dataclass, frozen
-from dwd.base.ids import Stamp
+from dwd.base.ids import Stamp, hex_id
 from dwd.base.writers import Writer
 from dwd.meta.core.query import ShardQuery
 from dwd.meta.core.shard.queries import BlocksAnswer
@@ -115,6 +115,10 @@ class TrashTotal:
     meta_bytes: int
     oldest: Stamp
 
+    @property
+    def position(self) -> str:
+        return format_position(self.bucket, self.created)
+
 
 @frozen
 class TrashTotals:
@@ -126,7 +130,7 @@ class TrashTotals:
 
 @frozen
 class GetTrashTotals(ShardQuery[TrashTotals]):
-    """Asks for the totals of one bucket name, or for a page of those whose names follow `after`."""
+    """Asks for a page of the totals of all buckets, or of those with one name. `after` is a name or a position."""
 
     bucket: str = ""
     after: str = ""
@@ -162,3 +166,8 @@ class DropTrash:
 
 
 TrashQuery = ListTrash | GetTrashTotals
+
+
+def format_position(bucket: str, created: int) -> str:
+    """Returns a text that sorts like the totals: by name, and then by creation."""
+    return f"{bucket} {hex_id(created)}"

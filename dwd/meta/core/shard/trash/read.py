@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from typing import LiteralString
 
@@ -30,6 +31,7 @@ from dwd.meta.core.tx import Reader, Row
 SCANNED_MAX = 20_000
 PAGE_BYTES = 512 * KIB
 _START = TrashCursor(key="", entry=TrashId(modified=END_OF_TIME, removed=END_OF_TIME))
+_CREATED = re.compile("[0-3][0-9a-f]{15}")
 _COLUMNS = f"{objects.VERSION_COLUMNS}, removed, cause, user, access_key, restored, {{thinned}}"
 _REST_OF_KEY = f"""
 SELECT {_COLUMNS}, removed >= ?5 FROM trash WHERE bucket = ?1 AND created = ?2 AND key = ?6 AND ?6 >= ?3 AND ?6 < ?4
@@ -46,11 +48,11 @@ AND removed >= ?5 AND (removed, key, stamp) < (?8, ?6, ?7) ORDER BY removed DESC
 _TOTALS = f"""
 SELECT created, entries, {schema.WEIGHTS},
     (SELECT min(removed) FROM trash INDEXED BY trash_removed WHERE bucket = ?1 AND created = trash_totals.created)
-FROM trash_totals WHERE bucket = ?1
+FROM trash_totals WHERE bucket = ?1 AND created > ?2 ORDER BY created LIMIT ?3
 """
 _RECOUNT = """
 SELECT created, count(*), sum(size), sum(block_bytes), sum(meta_bytes), min(removed) FROM trash
-WHERE bucket = ? AND key >= ? AND key < ? GROUP BY +created
+WHERE bucket = ?1 AND key >= ?4 AND key < ?5 AND +created > ?2 GROUP BY +created ORDER BY +created LIMIT ?3
 """
 
 
@@ -111,24 +113,28 @@ def _decode_entry(row: Row) -> TrashEntry:
 def _read_totals(reader: Reader, query: GetTrashTotals) -> TrashTotals:
     if not schema.is_supported(reader):
         return TrashTotals(buckets=(), complete_since=END_OF_TIME)
+    after, _, digits = query.after.partition(" ")
+    created = int(digits, 16) if _CREATED.fullmatch(digits) else END_OF_TIME
     if query.bucket:
         ((began,),) = reader.rows("SELECT started_unix_ms FROM migrations WHERE number = ?", (schema.MIGRATION.number,))
         (gap,) = reader.row("SELECT through FROM trash_gaps WHERE bucket = ?", (query.bucket,)) or (0,)
         since = max(gap, stamp_from_unix_ms(began))
-        return TrashTotals(buckets=tuple(_iter_totals(reader, query.bucket)), complete_since=since)
-    totals, after = list[TrashTotal](), query.after
+        namesakes = tuple(_iter_totals(reader, query.bucket, created if after == query.bucket else -1))
+        return TrashTotals(buckets=namesakes, more=len(namesakes) == QUERY_PAGE_MAX, complete_since=since)
+    totals = list(_iter_totals(reader, after, created)) if digits else []
     while row := reader.row("SELECT bucket FROM trash_totals WHERE bucket > ? ORDER BY bucket LIMIT 1", (after,)):
         if len(totals) >= QUERY_PAGE_MAX:
             return TrashTotals(buckets=tuple(totals), more=True)
-        totals += _iter_totals(reader, after := row[0])
-    return TrashTotals(buckets=tuple(totals))
+        totals += _iter_totals(reader, after := row[0], -1)
+    return TrashTotals(buckets=tuple(totals), more=len(totals) >= QUERY_PAGE_MAX)
 
 
-def _iter_totals(reader: Reader, bucket: str) -> Iterator[TrashTotal]:
-    """Yields the totals for a bucket name. After a split, the stored ones include the sibling's entries for a while."""
+def _iter_totals(reader: Reader, bucket: str, after_created: int) -> Iterator[TrashTotal]:
+    """Yields a page of a name's totals. After a split, the stored ones include the sibling's entries for a while."""
     keys = bounds.read_own_key_range(reader, bucket)
     is_whole = keys == bounds.EVERYTHING.bucket_key_range(bucket)
-    rows = reader.rows(_TOTALS, (bucket,)) if is_whole else reader.rows(_RECOUNT, (bucket, *keys))
+    values = (bucket, after_created, QUERY_PAGE_MAX)
+    rows = reader.rows(_TOTALS, values) if is_whole else reader.rows(_RECOUNT, (*values, *keys))
     for created, entries, size, block_bytes, meta_bytes, oldest in rows:
         yield TrashTotal(
             bucket=bucket,

@@ -441,4 +441,4 @@ async def test_disposal_erases_its_keys_from_the_trash_and_no_others(node: Objec
     said = await Disposing(node).run(**{"class": "phi"})
     assert (said.versions, said.complete) == (2, True)
     assert "A lookup of 2 blocks by ID on 1 device found no fragments." in said.proven
-    assert [total.entries for total in await Trash(node.meta, CLOCK).totals()] == [1]
+    assert [total.entries for total in await Trash(node.meta, CLOCK).totals("")] == [1]
