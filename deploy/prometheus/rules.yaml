@@ -1218,6 +1218,6 @@ groups:
       severity: warning
     annotations:
       summary: The trash of bucket {{ $labels.bucket }} is dropping recent deletions to free space
-      description: A disk is short of space, and the bucket's trash reaches back far less than in the last two days. While a metadata disk is full, it takes no new deletions. Or the bucket is a deleted one, and the control group has no room for so many. Those deletions can no longer be undone from the trash.
+      description: A disk is short of space, and the bucket's trash reaches back far less than in the last two days. While a metadata disk is full, it takes no new deletions. Those deletions can no longer be undone from the trash.
       command: dwctl trash list
       runbook: docs/nodes.md#space-and-the-trash

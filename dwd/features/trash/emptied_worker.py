@@ -33,7 +33,7 @@ from dwd.features.trash.signals import EMPTIED
 from dwd.features.trash.survey import get_survey
 from dwd.meta.core.shard.queries import ListObjects
 from dwd.meta.records import Records
-from dwd.meta.trash.buckets import list_deleted_buckets
+from dwd.meta.trash.buckets import find_last_deleted
 from dwd.meta.trash.client import Trash
 from dwd.objects.restore_plan import Scope, preview
 from dwd.runtime.observability.metrics import Reading
@@ -150,7 +150,7 @@ class EmptiedBucketWorker:
                 earliest_ms, search_ms = (self._currents[bucket].decline or decline).earliest_ms, ALERT_MS
         if not all(map(self._meta.position, self._meta.holders(bucket))):
             earliest_ms -= int(REMOTE_SECONDS * 1000)
-        row = self._meta.view.bucket(bucket) or next(iter(list_deleted_buckets(self._meta.view, bucket)), None)
+        row = self._meta.view.bucket(bucket) or find_last_deleted(self._meta.view, bucket)
         if row is None:
             return earliest_ms - IN_FLIGHT_MS
         since = stamp_from_unix_ms(earliest_ms - search_ms - IN_FLIGHT_MS)

@@ -29,7 +29,7 @@ from dwd.meta.core.control.job_rows import JobState
 from dwd.meta.jobs.kinds import JobKind, JobPlan, RunningJob
 from dwd.meta.jobs.store import JobStore
 from dwd.meta.records import Records
-from dwd.meta.trash.buckets import list_records
+from dwd.meta.trash.buckets import KIND as DELETED_KIND
 from dwd.objects.bulk_delete import erasure
 from dwd.objects.bulk_delete.core.spec import DeleteSpec
 from dwd.objects.bulk_delete.listing import Listing
@@ -100,7 +100,7 @@ class EraseKind:
         """Has nothing to clean up. The records stay for the next job."""
 
     async def _collect_blocks(self, job: RunningJob, listing: Listing, buckets: list[str]) -> None:
-        deleted = [bucket for bucket in buckets if list_records(self.meta.view, bucket)]
+        deleted = [bucket for bucket in buckets if self.meta.view.records(f"{DELETED_KIND}/{bucket}/")]
         records = PurgeRecords(self.meta, self.clock)
         await records.add(deleted, job)  # their bundles go with their last entry
         shards = None

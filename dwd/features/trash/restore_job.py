@@ -24,7 +24,7 @@ from dwd.features.context import FeatureContext
 from dwd.features.trash.selection import Selection, parse_flag
 from dwd.meta.core.shard.trash.commands import TrashCursor, TrashId
 from dwd.meta.jobs.kinds import JobKind, JobPlan, RunningJob
-from dwd.meta.trash.buckets import list_records
+from dwd.meta.trash.buckets import find_record
 from dwd.objects.attribution import identify_job
 from dwd.objects.context import Context, read_current_bucket
 from dwd.objects.credentials import ControlCredentials
@@ -106,9 +106,9 @@ class RestoreKind(JobKind):
             position, progress = None, _Progress(through=progress.through)
         await job.report(cursor=to_json(progress), flush=True)
         await context.meta.refresh_view(deadline=self._deadline())
-        for deleted in list_records(context.meta.view, selection.bucket):  # also finishes an interrupted return
-            if deleted.created == created and position is None and not user:
-                await restore_bucket(context, deleted, deadline=self._deadline())
+        deleted = find_record(context.meta.view, selection.bucket, created)  # also that of an interrupted return
+        if deleted and position is None and not user:
+            await restore_bucket(context, deleted, deadline=self._deadline())
         scope = replace(selection.build_scope(created), through=progress.through)
         writer = identify_job(context.meta, RESTORE_USER, job.id)
         async with aclosing(iter_pages(context.meta, context.clock, scope, position.key if position else "")) as pages:

@@ -107,6 +107,11 @@ def list_deleted_buckets(view: ControlView, name: str) -> list[DeletedBucket]:
     return [bucket for bucket in list_records(view, name) if can_return(view, bucket)]
 
 
+def find_last_deleted(view: ControlView, name: str) -> DeletedBucket | None:
+    """Returns the name's newest deleted bucket, and reads at most a page of records for that."""
+    return _find_newest_of_many(view, name) or next(iter(list_deleted_buckets(view, name)), None)
+
+
 def can_return(view: ControlView, bucket: DeletedBucket) -> bool:
     return bucket.is_returning or not exists(view, bucket.name, bucket.created)
 
@@ -138,11 +143,7 @@ def is_owned_by_deleted_bucket(view: ControlView, owned: OwnedBlock) -> bool:
     first = owned.original or owned.stored.block
     if not is_member_name(first):
         return is_block_of_deleted_bucket(view, owned.bucket, first)
-    if (
-        owned.storage_class
-        and view.has_records(KIND)
-        and (_find_newest_of_many(view, owned.bucket) or list_deleted_buckets(view, owned.bucket))
-    ):
+    if owned.storage_class and view.has_records(KIND) and find_last_deleted(view, owned.bucket):
         return True
     return is_block_of_deleted_bucket(view, owned.bucket, owned.stored.block)
 
