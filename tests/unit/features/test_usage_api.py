@@ -16,6 +16,7 @@ from dwd.meta.core.shard.queries import UsageAnswer
 from dwd.meta.core.shard.usage.schema import MIGRATION
 from dwd.meta.trash.client import Trash
 from dwd.pb.admin.v1 import usage_pb2 as pb
+from dwd.runtime.concurrency import iter_with_pauses
 from tests.support.fakes.virtual_time import run_mortally
 
 
@@ -47,7 +48,8 @@ def build_servicer(
     meta.holders.return_value = [1]
     monkeypatch.setattr(api, "peer_of", Mock())
     monkeypatch.setattr(api, "scope_of", Mock(return_value=scope))
-    monkeypatch.setattr(Trash, "totals", AsyncMock(return_value=[SimpleNamespace(bucket="hr-0", entries=1, size=1)]))
+    totals = [SimpleNamespace(bucket="hr-0", entries=1, size=1)]
+    monkeypatch.setattr(Trash, "iter_totals", lambda *_: iter_with_pauses(totals))
     return DiskUsageServicer(Mock(meta=meta))
 
 
