@@ -1,18 +1,19 @@
-"""Provides two dataclass decorators: `frozen` speeds up imports, and `fast_dataclass` speeds up instantiation.
+"""Provides two dataclass decorators that speed up imports. `fast_dataclass` also speeds up instantiation.
 
 `dataclasses` compiles six methods for each class. A daemon defines over a thousand classes and never uses most of them,
-so `frozen` delays generating each method until its first use.
+so both decorators delay generating each method until its first use.
 
-Hazard: an invalid declaration, such as a mutable default, is also detected only at first use. A test therefore uses
-every class. `InitVar`, `__hash__ = None` and `copy.replace` are not supported.
+Hazard: an invalid declaration, such as a mutable default, is detected only by `dataclasses.fields`. A test therefore
+calls that for every class. `InitVar`, `KW_ONLY`, `__hash__ = None` and `copy.replace` are not supported.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import MISSING, FrozenInstanceError, dataclass, field, fields, is_dataclass
-from functools import partial
-from types import FunctionType
+from dataclasses import MISSING, Field, FrozenInstanceError, dataclass, field, fields, is_dataclass
+from enum import Enum
+from functools import cache, partial
+from types import CodeType, FunctionType
 from typing import Any, cast, dataclass_transform, overload
 
 _OPTIONS_BY_MEMBER: Mapping[str, tuple[str, ...]] = {
@@ -39,81 +40,6 @@ def frozen[T](kind: type[T] | None = None, /, *, kw_only: bool = True) -> type[T
     return partial(_rebuild_with_slots, kw_only=kw_only) if kind is None else _rebuild_with_slots(kind, kw_only=kw_only)
 
 
-def _rebuild_with_slots[T](kind: type[T], *, kw_only: bool) -> type[T]:
-    names = [name for name, annotation in kind.__annotations__.items() if "ClassVar[" not in str(annotation)]
-    body = {name: value for name, value in vars(kind).items() if name not in {"__dict__", "__weakref__"}}
-    defaults = {name: body.pop(name) for name in names if name in body}
-    inherited = {slot for base in kind.__mro__[1:] for slot in vars(base).get("__slots__", ())}
-    missing = [name for name in ("__init__", *_OPTIONS_BY_MEMBER) if body.get(name) is None]
-    body |= {name: _DeferredMember(defaults, kw_only=kw_only) for name in missing}
-    body["__slots__"] = tuple(name for name in names if name not in inherited)
-    body["__qualname__"] = kind.__qualname__
-    body["__setattr__"] = body["__delattr__"] = _refuse_change
-    return cast("type[T]", type(cast("Any", kind))(kind.__name__, kind.__bases__, body))
-
-
-class _DeferredMember:
-    """A descriptor that, on first access, replaces itself with the member that `dataclass` would generate."""
-
-    __slots__ = ("_defaults", "_kind", "_kw_only", "_name")
-
-    def __init__(self, defaults: Mapping[str, object], *, kw_only: bool) -> None:
-        self._defaults, self._kw_only = defaults, kw_only
-
-    def __set_name__(self, kind: type, name: str) -> None:
-        self._kind, self._name = kind, name
-
-    def __get__(self, instance: object, owner: type) -> object:
-        if self._name == "__init__":
-            member = _compile_init(self._kind)
-        else:
-            options = {"init": False, "repr": False, "eq": False} | dict.fromkeys(_OPTIONS_BY_MEMBER[self._name], True)
-            template: type = dataclass(kw_only=self._kw_only, **options)(self._build_template_class())
-            member = vars(template)[self._name]  # without a reference, the garbage collector could empty the class
-        setattr(self._kind, self._name, member)
-        return member.__get__(instance, owner) if isinstance(member, FunctionType) else member
-
-    def _build_template_class(self) -> type:
-        """Builds a plain class with the same fields. It has no bases, so it is not listed among their subclasses."""
-        kind = self._kind
-        inherited = {spec.name: spec for base in kind.__mro__[:0:-1] if is_dataclass(base) for spec in fields(base)}
-        body: dict[str, object] = {name: spec for name, spec in inherited.items() if name not in kind.__annotations__}
-        body |= self._defaults
-        body["__annotations__"] = {name: spec.type for name, spec in inherited.items()} | kind.__annotations__
-        # Without a docstring, `dataclass` would take the time to write one.
-        body |= {"__module__": kind.__module__, "__qualname__": kind.__qualname__, "__doc__": kind.__name__}
-        return type(kind.__name__, (), body)
-
-
-def _compile_init(kind: type) -> object:
-    """Returns the `__init__` of a frozen dataclass. To generate it, `dataclass` would compile two more methods."""
-    scope: dict[str, Any] = {"__name__": kind.__module__, "__set__": object.__setattr__, "__factory__": _FROM_FACTORY}
-    specs, keywords, lines = fields(kind), list[str](), list[str]()
-    positional = [own := "__self__" if any(spec.name == "self" for spec in specs) else "self"]
-    for spec in specs:
-        name = parameter = value = spec.name
-        default = f"__default_{name}__"
-        if spec.default_factory is not MISSING:
-            scope[default], parameter = spec.default_factory, f"{name}=__factory__"
-            value = f"{default}() if {name} is __factory__ else {name}" if spec.init else f"{default}()"
-        elif spec.default is not MISSING:
-            scope[default], parameter = spec.default, f"{name}={default}"
-            value = name if spec.init else default
-        elif not spec.init:
-            continue
-        if spec.init:
-            (keywords if spec.kw_only else positional).append(parameter)
-        lines.append(f"__set__({own}, {name!r}, {value})")
-    lines.append(f"{own}.__post_init__()" if hasattr(kind, "__post_init__") else "pass")
-    parameters = ", ".join((*positional, "*", *keywords) if keywords else positional)
-    # nosemgrep: eval - the text holds only the names of the fields that the class declares
-    exec(f"def __init__({parameters}): {'; '.join(lines)}", scope)  # noqa: S102 - as dataclasses does
-    method = scope["__init__"]
-    method.__qualname__ = f"{kind.__qualname__}.__init__"
-    method.__annotations__ = {spec.name: spec.type for spec in specs if spec.init} | {"return": None}
-    return method
-
-
 @dataclass_transform(frozen_default=True, kw_only_default=True, field_specifiers=(field,))
 def fast_dataclass[T](kind: type[T]) -> type[T]:
     """Makes a dataclass with slots and keyword-only fields, which is compared and hashed by its fields.
@@ -121,7 +47,142 @@ def fast_dataclass[T](kind: type[T]) -> type[T]:
     Use it for values that every request creates. Only the type checker enforces that it is frozen. That makes an
     instance twice as fast to create as with `frozen`.
     """
-    return dataclass(slots=True, kw_only=True, unsafe_hash=True)(kind)
+    return _rebuild_with_slots(kind, kw_only=True, is_frozen=False)
+
+
+def _rebuild_with_slots[T](kind: type[T], *, kw_only: bool, is_frozen: bool = True) -> type[T]:
+    names = [name for name, annotation in kind.__annotations__.items() if "ClassVar[" not in str(annotation)]
+    body = dict(vars(kind))
+    for name in ("__dict__", "__weakref__"):
+        body.pop(name, None)
+    defaults = {name: body.pop(name) for name in names if name in body}
+    declaration = _Declaration(names, defaults, kw_only=kw_only, is_frozen=is_frozen)
+    inherited = {slot for base in kind.__mro__[1:] for slot in vars(base).get("__slots__", ())}
+    for name in ("__init__", *_OPTIONS_BY_MEMBER):
+        if body.get(name) is None:
+            body[name] = _DeferredMember(name, declaration)
+    body["__declaration__"] = declaration
+    body["__slots__"] = tuple(name for name in names if name not in inherited)
+    body["__qualname__"] = kind.__qualname__
+    if is_frozen:
+        body["__setattr__"] = body["__delattr__"] = _refuse_change
+    declaration.kind = type(cast("Any", kind))(kind.__name__, kind.__bases__, body)
+    return cast("type[T]", declaration.kind)
+
+
+class _Declaration:
+    """The fields that one class declares itself, and the options of its decorator."""
+
+    __slots__ = ("defaults", "is_frozen", "kind", "kw_only", "names")
+    kind: type
+
+    def __init__(self, names: list[str], defaults: Mapping[str, object], *, kw_only: bool, is_frozen: bool) -> None:
+        self.names, self.defaults, self.kw_only, self.is_frozen = names, defaults, kw_only, is_frozen
+
+    def list_fields(self) -> dict[str, Field[Any]]:
+        """Returns the fields by name, with inherited ones. Unlike `fields`, it neither builds nor checks a class."""
+        specs: dict[str, Field[Any]] = {}
+        for base in self.kind.__mro__[:0:-1]:
+            if (declaration := vars(base).get("__declaration__")) is not None:
+                specs |= declaration.list_fields()
+            elif "__dataclass_fields__" in vars(base):
+                specs |= {spec.name: spec for spec in fields(base)}
+        for name in self.names:
+            default = self.defaults.get(name, MISSING)
+            spec = specs[name] = default if isinstance(default, Field) else cast("Field[Any]", field(default=default))
+            spec.name, spec.type = name, self.kind.__annotations__[name]
+            if spec.kw_only is MISSING:
+                spec.kw_only = self.kw_only
+        return specs
+
+    def build_template_class(self) -> type:
+        """Builds a plain class with the same fields. It has no bases, so it is not listed among their subclasses."""
+        kind = self.kind
+        inherited = {spec.name: spec for base in kind.__mro__[:0:-1] if is_dataclass(base) for spec in fields(base)}
+        body: dict[str, object] = {name: spec for name, spec in inherited.items() if name not in kind.__annotations__}
+        body |= self.defaults
+        body["__annotations__"] = {name: spec.type for name, spec in inherited.items()} | kind.__annotations__
+        # Without a docstring, `dataclass` would take the time to write one.
+        body |= {"__module__": kind.__module__, "__qualname__": kind.__qualname__, "__doc__": kind.__name__}
+        return type(kind.__name__, (), body)
+
+
+class _DeferredMember:
+    """A descriptor that, on first access, replaces itself with the member that `dataclass` would generate."""
+
+    __slots__ = ("_declaration", "_name")
+
+    def __init__(self, name: str, declaration: _Declaration) -> None:
+        self._name, self._declaration = name, declaration
+
+    def __get__(self, instance: object, owner: type) -> object:
+        declaration = self._declaration
+        if self._name == "__init__":
+            member = _build_init(declaration)
+        else:
+            options = {"init": False, "repr": False, "eq": False} | dict.fromkeys(_OPTIONS_BY_MEMBER[self._name], True)
+            template: type = dataclass(kw_only=declaration.kw_only, **options)(declaration.build_template_class())
+            member = vars(template)[self._name]  # without a reference, the garbage collector could empty the class
+        setattr(declaration.kind, self._name, member)
+        return member.__get__(instance, owner) if isinstance(member, FunctionType) else member
+
+
+class _Source(Enum):
+    """The expression from which `__init__` takes the value of the field with a number."""
+
+    ARGUMENT = "field_{0}"
+    ARGUMENT_OR_FACTORY = "default_{0}() if field_{0} is from_factory else field_{0}"
+    FACTORY = "default_{0}()"
+    DEFAULT = "default_{0}"
+
+
+def _build_init(declaration: _Declaration) -> object:
+    """Returns the class's `__init__`. Classes whose fields differ only in names and defaults share a compilation."""
+    kind = declaration.kind
+    specs = [
+        spec
+        for spec in declaration.list_fields().values()
+        if spec.init or spec.default is not MISSING or spec.default_factory is not MISSING
+    ]
+    scope: dict[str, Any] = {"__name__": kind.__module__, "from_factory": _FROM_FACTORY}
+    names = {"self": "__self__" if any(spec.name == "self" for spec in specs) else "self"}
+    shape, defaults = list[tuple[_Source, bool]](), dict[str, object]()
+    for number, spec in enumerate(specs):
+        names[f"field_{number}"], scope[f"set_{number}"] = spec.name, getattr(kind, spec.name).__set__
+        if spec.default_factory is not MISSING:
+            source = _Source.ARGUMENT_OR_FACTORY if spec.init else _Source.FACTORY
+            scope[f"default_{number}"], defaults[spec.name] = spec.default_factory, _FROM_FACTORY
+        else:
+            source = _Source.ARGUMENT if spec.init else _Source.DEFAULT
+            scope[f"default_{number}"] = defaults[spec.name] = spec.default
+        shape.append((source, bool(spec.kw_only)))
+    template = _compile_init(tuple(shape), is_frozen=declaration.is_frozen, has_check=hasattr(kind, "__post_init__"))
+    code = template.replace(
+        co_varnames=tuple(names[name] for name in template.co_varnames),
+        co_names=tuple(names.get(name, name) for name in template.co_names),
+        co_qualname=f"{kind.__qualname__}.__init__",
+    )
+    optional = [spec for spec in specs if spec.init and defaults[spec.name] is not MISSING]
+    method = FunctionType(code, scope)
+    method.__defaults__ = tuple(defaults[spec.name] for spec in optional if not spec.kw_only)
+    method.__kwdefaults__ = {spec.name: defaults[spec.name] for spec in optional if spec.kw_only}
+    method.__annotations__ = {spec.name: spec.type for spec in specs if spec.init} | {"return": None}
+    return method
+
+
+@cache
+def _compile_init(shape: tuple[tuple[_Source, bool], ...], *, is_frozen: bool, has_check: bool) -> CodeType:
+    """Compiles an `__init__` for numbered fields. `shape` gives each one's source, and whether it is keyword-only."""
+    positional, keywords, lines = ["self"], list[str](), list[str]()
+    for number, (source, kw_only) in enumerate(shape):
+        if source in {_Source.ARGUMENT, _Source.ARGUMENT_OR_FACTORY}:
+            (keywords if kw_only else positional).append(f"field_{number}")
+        value = source.value.format(number)
+        lines.append(f"set_{number}(self, {value})" if is_frozen else f"self.field_{number} = {value}")
+    lines.append("self.__post_init__()" if has_check else "pass")
+    parameters = ", ".join((*positional, "*", *keywords) if keywords else positional)
+    module = compile(f"def __init__({parameters}): {'; '.join(lines)}", "<string>", "exec")
+    return next(constant for constant in module.co_consts if isinstance(constant, CodeType))
 
 
 def _refuse_change(_self: object, name: str, _value: object = None) -> None:

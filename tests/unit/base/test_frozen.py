@@ -8,7 +8,7 @@ import inspect
 import pickle
 import pkgutil
 import weakref
-from dataclasses import FrozenInstanceError, dataclass, field, fields, is_dataclass, replace
+from dataclasses import MISSING, FrozenInstanceError, dataclass, field, fields, is_dataclass, replace
 from importlib import import_module
 from itertools import product
 from typing import Any, ClassVar
@@ -17,7 +17,7 @@ import pytest
 
 import dwctl
 import dwd
-from dwd.base.frozen import frozen
+from dwd.base.frozen import fast_dataclass, frozen
 
 STANDARD = dataclass(frozen=True, slots=True, kw_only=True)
 
@@ -28,14 +28,15 @@ def plain(names: str, **members: object) -> Any:
 
 @pytest.mark.parametrize("names", ["", "a", "ab", "abc"])
 @pytest.mark.parametrize("options", [{}, {"repr": False}, {"compare": False}, {"hash": False}])
-def test_values_print_compare_hash_and_copy_as_standard_ones_do(names: str, options: Any) -> None:
+@pytest.mark.parametrize("decorator", [frozen, fast_dataclass])
+def test_values_print_compare_hash_and_copy_as_standard_ones_do(names: str, options: Any, decorator: Any) -> None:
     def observed(declare: Any) -> object:
         kind = declare(plain(names, **{name: field(**options) for name in names[:1]}))
         rows = [kind(**dict(zip(names, values, strict=True))) for values in product((0, 1), repeat=len(names))]
         others = [*map(replace, rows), *map(copy.deepcopy, rows), declare(plain(names))(**dict.fromkeys(names, 0))]
         return [(repr(row), hash(row), [row == other for other in others]) for row in rows]
 
-    assert observed(frozen) == observed(STANDARD)
+    assert observed(decorator) == observed(STANDARD)
 
 
 @pytest.mark.parametrize("kw_only", [True, False])
@@ -54,6 +55,17 @@ def test_constructor_takes_what_a_standard_one_takes(kw_only, init, options, giv
         return parameters, first.self, values, values[0] is values[1]
 
     assert observed(frozen(kw_only=kw_only)) == observed(dataclass(frozen=True, slots=True, kw_only=kw_only))
+
+
+@pytest.mark.parametrize("decorator", [frozen, fast_dataclass])
+def test_classes_of_one_shape_keep_their_own_names_and_defaults(decorator: Any) -> None:
+    first = decorator(plain(["a", "b"], a=1, b=field(default_factory=list)))
+    second = decorator(plain(["field_1", "set_0"], field_1=2, set_0=field(default_factory=dict)))
+    assert list(map(repr, (first(), second(), second(field_1=3, set_0=4)))) == [
+        "Row(a=1, b=[])",
+        "Row(field_1=2, set_0={})",
+        "Row(field_1=3, set_0=4)",
+    ]
 
 
 def test_field_can_be_neither_set_nor_deleted() -> None:
@@ -112,6 +124,7 @@ def test_nothing_is_compiled_before_it_is_used() -> None:
     assert not inspect.isfunction(vars(kind)["__init__"])
     kind(a=1)
     assert [inspect.isfunction(vars(kind)[name]) for name in ("__init__", "__repr__")] == [True, False]
+    assert not isinstance(vars(kind)["__dataclass_fields__"], dict)
 
 
 def test_members_are_generated_although_the_garbage_collector_runs_meanwhile(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -139,4 +152,10 @@ def test_every_class_of_the_product_is_declared_rightly() -> None:
     kinds = {one for module in modules for one in vars(module).values() if isinstance(one, type) and is_dataclass(one)}
     assert len(kinds) > 1000
     for kind in kinds:
-        assert callable(kind.__init__)
+        parameters = inspect.signature(kind.__init__).parameters
+        specs = [spec for spec in fields(kind) if spec.init]
+        if "__declaration__" in vars(kind) and kind.__init__.__code__.co_filename == "<string>":
+            specs.sort(key=lambda spec: spec.kw_only)
+            assert list(parameters)[1:] == [spec.name for spec in specs], kind
+            required = [spec.name for spec in specs if spec.default is spec.default_factory is MISSING]
+            assert [name for name, one in parameters.items() if one.default is one.empty][1:] == required, kind
