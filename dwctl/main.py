@@ -33,8 +33,10 @@ PIPE_CLOSED = 141
 """The exit code after a closed pipe. As in shells, it is 128 plus the number of the signal, SIGPIPE."""
 COLLECT_AFTER_OBJECTS = 100_000
 """The garbage collector's threshold. Startup allocates fewer objects than this, so it triggers no collection."""
-LAZY_IMPORTERS = ("dwctl.", "dwd.base.", "cryptography.", "grpc.", "typer.")
+LAZY_IMPORTERS = ("dwctl.", "dwd.base.", "dwd.pb.admin.stubs.", "cryptography.", "grpc.", "typer.")
 """The packages whose imports are all put off until first use, as are those of the standard library.
+
+In any other module, even an import with the keyword `lazy` runs at once.
 
 Hazard: a package does not belong here if it imports modules for their side effects. The daemon's features do, to
 register what they declare, and so does generated protobuf code.

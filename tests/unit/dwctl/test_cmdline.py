@@ -100,6 +100,16 @@ def test_features_register_their_declarations_although_imports_are_lazy() -> Non
     assert lazy.splitlines()[-1] == eager.strip()
 
 
+def test_client_imports_no_service_before_it_is_called() -> None:
+    code = (
+        "import contextlib, sys, dwctl.main\n"
+        "with contextlib.suppress(SystemExit): dwctl.main.main()\n"
+        "from dwctl.client import AdminClient\n"
+        "print(AdminClient.__name__, [name for name in sys.modules if name.endswith('_pb2_grpc')])"
+    )
+    assert subprocess.check_output([sys.executable, "-c", code, "--version"], text=True).endswith("AdminClient []\n")
+
+
 def test_a_verb_loads_only_what_it_needs(stage: Path) -> None:
     needless = ("pydantic", "rich", "yaml", "dwd.pb.admin.v1.drills_pb2", "dwctl.commands.node.verbs")
     needless += ("dwctl.cmdline.suggestions", "dwd.base.help_text", "typer.completion")
