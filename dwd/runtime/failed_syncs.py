@@ -28,7 +28,7 @@ def reload_from_disk(files: Files, path: Path) -> None:
         try:
             file.sync()
             file.drop_cache(0, 0)
-            for offset in range(0, file.size(), READ_BYTES):
+            for offset in range(0, file.find_data_end(), READ_BYTES):
                 file.read_at(offset, READ_BYTES)
         except StorageFailed as error:
             # Until it is mounted again, ext4 can refuse to read the blocks whose write has failed.

@@ -46,6 +46,13 @@ class File(Protocol):
 
     def size(self) -> int: ...
 
+    def find_data_end(self) -> int:
+        """Returns an offset from which the file holds only zeros, without reading it. That may be its size.
+
+        Reads and cached pages can raise the result, so ask once before reading up to it.
+        """
+        ...
+
     def drop_cache(self, offset: int, length: int) -> None:
         """Hints that synced bytes should leave the page cache, so that the next read comes from the device.
 

@@ -8,6 +8,7 @@ Failures?").
 from __future__ import annotations
 
 import contextlib
+import errno
 import os
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -22,6 +23,8 @@ from dwd.runtime.system_errors import translate_os_error, translate_sync_error
 
 BUFFERS_PER_CALL_MAX = 1024
 """IOV_MAX on Linux."""
+HOLES_MAX = 64
+"""A file with more holes counts as written to its end."""
 DIRECT_BYTES_MIN = 512 * KIB
 UNCHECKED_BYTES_MAX = 2 * MIB + 128 * KIB
 """The largest cached read that is tried without first asking whether its pages are cached.
@@ -122,6 +125,17 @@ class OsFile:
     def size(self) -> int:
         with _translate_errors("measuring", self._path):
             return os.fstat(self._descriptor).st_size
+
+    def find_data_end(self) -> int:
+        """Asks the file system where the last hole begins. Space that was allocated and never written is a hole."""
+        end = 0
+        try:
+            for _ in range(HOLES_MAX):
+                end = os.lseek(self._descriptor, os.lseek(self._descriptor, end, os.SEEK_DATA), os.SEEK_HOLE)
+        except OSError as error:
+            if error.errno == errno.ENXIO:  # no data follows
+                return end
+        return self.size()
 
     def drop_cache(self, offset: int, length: int) -> None:
         portable.drop_cache(self._descriptor, offset, length)

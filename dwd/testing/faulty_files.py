@@ -189,6 +189,10 @@ class _FaultyFile:
         self._files.check()
         return self._inner.size()
 
+    def find_data_end(self) -> int:
+        self._files.check()
+        return self._inner.find_data_end()
+
     def drop_cache(self, offset: int, length: int) -> None:
         self._inner.drop_cache(offset, length)
 

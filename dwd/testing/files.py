@@ -211,6 +211,10 @@ class _MemoryFile:
             self._require_open()
             return len(self._inode.seen)
 
+    def find_data_end(self) -> int:
+        """Returns the size, as a file system without holes does."""
+        return self.size()
+
     def drop_cache(self, offset: int, length: int) -> None:
         """Evicts the writes lost by a failed sync, so that reads no longer return them. The range is ignored."""
         del offset, length

@@ -98,6 +98,9 @@ class _RecordingFile:
     def size(self) -> int:
         return self._inner.size()
 
+    def find_data_end(self) -> int:
+        return self._inner.find_data_end()
+
     def drop_cache(self, offset: int, length: int) -> None:
         self._inner.drop_cache(offset, length)
 

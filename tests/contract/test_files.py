@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 import pytest
@@ -58,6 +58,20 @@ def test_all_is_written_when_there_are_more_buffers_than_a_call_takes(files: Fil
     buffers = [bytes([n % 251]) * (n % 5) for n in range(5000)]
     assert file.write_at(10, buffers) == sum(map(len, buffers))
     assert file.read_at(10, 100_000) == b"".join(buffers)
+
+
+@pytest.mark.parametrize("offsets", [(), (0,), (0, 1 << 20), ((4 << 20) - 1,), range(0, 2 << 20, 1 << 14)])
+@pytest.mark.parametrize("is_synced", [True, False])
+def test_no_data_follows_the_data_end(files: Files, directory: Path, offsets: Sequence[int], is_synced: bool) -> None:
+    file = files.open(directory / "f", create=True)
+    file.allocate(4 << 20)
+    for offset in offsets:
+        file.write_at(offset, [b"x"])
+    if is_synced:
+        file.sync()
+        file.drop_cache(0, 0)
+    assert max(offsets, default=-1) < file.find_data_end() <= file.size()
+    file.close()
 
 
 def test_allocation_reads_as_zeros_and_never_shrinks(files: Files, directory: Path) -> None:

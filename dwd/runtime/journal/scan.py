@@ -158,9 +158,9 @@ class SegmentScan:
 
     def _is_rest_all_zeros(self) -> bool:
         """Returns whether the rest of the segment is all zeros, and thus unwritten."""
-        offset = self.offset
-        while offset < self._size:
-            piece = self._read(offset, min(WINDOW_BYTES, self._size - offset))
+        offset, end = self.offset, min(self._size, self._file.find_data_end())
+        while offset < end:
+            piece = self._read(offset, min(WINDOW_BYTES, end - offset))
             if piece.nbytes == 0:
                 return True
             if not is_blank(piece):
