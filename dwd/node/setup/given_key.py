@@ -47,7 +47,7 @@ async def set_given_key(context: AdminContext, folder: Path, settings: Settings,
     if not is_current and deleted_keys.is_revoked(context.meta.view, context.keyring(), key.id, key.secret):
         _log.warning("the key was not set up, because its secret was revoked", key=key.id, hint=_HINT)
         return
-    if digest != await asyncio.to_thread(_read_last_digest, context.cluster, folder):
+    if not await asyncio.to_thread(_is_key_of_last_start, folder, key, digest):
         await _replace_key(context, await asyncio.to_thread(read_env_key_id, folder), key, is_current=is_current)
     elif not is_current:
         _log.warning("the key in the variables is outdated, because it was changed elsewhere", key=key.id, hint=_HINT)
@@ -112,14 +112,14 @@ def _compute_digest(cluster: str, key: AccessKey) -> str:
     return hashlib.pbkdf2_hmac("sha256", key.secret.encode(), f"{cluster} {key.id}".encode(), 100_000).hex()
 
 
-def _read_last_digest(cluster: str, folder: Path) -> str:
-    """Returns the digest of the key of the last start. The owner's files come first: release 1.5 writes only those."""
+def _is_key_of_last_start(folder: Path, key: AccessKey, digest: str) -> bool:
+    """Compares with the owner's files if they exist, because release 1.5 writes only those, or else with the digest."""
     with suppress(OSError, ValueError, KeyError):
         last = json.loads(read_text(folder / OPERATOR / "s3.json"))
-        return _compute_digest(cluster, AccessKey(id=last["access_key"], secret=last["secret_key"]))
+        return (key.id, key.secret) == (last["access_key"], last["secret_key"])
     with suppress(OSError):
-        return read_text(folder / GIVEN_KEY_DIGEST)
-    return ""
+        return read_text(folder / GIVEN_KEY_DIGEST) == digest
+    return False
 
 
 def _record_key(folder: Path, settings: Settings, key: AccessKey, digest: str) -> None:

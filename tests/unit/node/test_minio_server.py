@@ -333,11 +333,14 @@ def test_local_alias_has_the_root_key_only_in_bitnamis_form(tmp_path, monkeypatc
 
 
 def test_root_key_that_release_1_5_set_during_a_rollback_counts_as_the_last(tmp_path):
-    (tmp_path / GIVEN_KEY_DIGEST).write_text(given_key._compute_digest("c", AccessKey(id="root", secret="first")))
+    def is_last(secret: str) -> bool:
+        return given_key._is_key_of_last_start(tmp_path, AccessKey(id="root", secret=secret), f"digest of {secret}")
+
+    (tmp_path / GIVEN_KEY_DIGEST).write_text("digest of first")
+    assert (is_last("first"), is_last("second")) == (True, False)
     (tmp_path / OPERATOR).mkdir()
     (tmp_path / OPERATOR / "s3.json").write_text('{"access_key": "root", "secret_key": "second"}')
-    expected = given_key._compute_digest("c", AccessKey(id="root", secret="second"))
-    assert given_key._read_last_digest("c", tmp_path) == expected
+    assert (is_last("first"), is_last("second")) == (False, True)
 
 
 def test_existing_store_never_becomes_a_stand_in(start, tmp_path):
