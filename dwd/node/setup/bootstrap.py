@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
+from functools import partial
 
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import AlreadyExists, Conflict
@@ -48,10 +49,14 @@ async def upgrade_group_versions(meta: MetaClient, bootstrap: Bootstrap, clock: 
     upgrade finalize` takes the last step.
     """
 
+    async def set_version(group: GroupId, version: int) -> None:
+        with suppress(Conflict):  # it has overtaken the step before it, or an earlier run has set this version
+            await meta.set_version(group, version, deadline=clock.monotonic() + BOOTSTRAP_SECONDS, by=BY_FOUNDING)
+
     async def raise_version(group: GroupId) -> None:
-        for version in range(meta.version(group) + 1, NEWEST + 1):
-            with suppress(Conflict):  # an earlier run set this version, but it is not applied yet
-                await meta.set_version(group, version, deadline=clock.monotonic() + BOOTSTRAP_SECONDS, by=BY_FOUNDING)
+        # Steps that are proposed together share their syncs and commits. The second pass repeats any that were refused.
+        for at_once in (NEWEST, 1):
+            await _for_each(range(meta.version(group) + 1, NEWEST + 1), partial(set_version, group), at_once)
 
     await _for_each(_list_initial_groups(bootstrap), raise_version)
 
@@ -60,15 +65,17 @@ def _list_initial_groups(bootstrap: Bootstrap) -> tuple[GroupId, ...]:
     return (CONTROL_GROUP, *(shard.group for shard in initial_shards(bootstrap.shards)))
 
 
-async def _for_each(groups: Iterable[GroupId], work: Callable[[GroupId], Awaitable[object]]) -> None:
-    """Runs `work` for each group, a few at a time. Raises the first error after all running calls have ended."""
-    remaining = iter(groups)
+async def _for_each[T](
+    items: Iterable[T], work: Callable[[T], Awaitable[object]], at_once: int = FOUNDED_AT_ONCE
+) -> None:
+    """Starts `work` for each item in order, a few at a time. Raises the first error after all calls have ended."""
+    remaining = iter(items)
 
-    async def work_through_groups() -> None:
-        for group in remaining:
-            await work(group)
+    async def work_through_items() -> None:
+        for item in remaining:
+            await work(item)
 
-    outcomes = await asyncio.gather(*(work_through_groups() for _ in range(FOUNDED_AT_ONCE)), return_exceptions=True)
+    outcomes = await asyncio.gather(*(work_through_items() for _ in range(at_once)), return_exceptions=True)
     for outcome in outcomes:
         if outcome is not None:
             raise outcome
