@@ -25,7 +25,7 @@ from dwd.meta.core.migrations import applied_table
 from dwd.meta.core.migrations.commands import CountRows, GetLedger
 from dwd.meta.core.query import Query
 from dwd.meta.core.shard import answer as shard_answer
-from dwd.meta.core.shard.queries import ListAnswer, ListObjects, ListParts, PartsAnswer
+from dwd.meta.core.shard.queries import GetUsage, ListAnswer, ListObjects, ListParts, PartsAnswer
 from dwd.meta.core.shard.replication.queries import ChangedShares, ListChangedShares
 from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.shard.resharding.commands import GetShardStanding
@@ -148,7 +148,7 @@ class Readers:
 
     async def answer[A](self, query: Query[A], *, index_min: LogIndex) -> A:
         """Runs the query: a short one on the event loop, a long one on a thread."""
-        if not isinstance(query, _LONG):
+        if not isinstance(query, _LONG) or (isinstance(query, GetUsage) and query.bucket and not query.with_parts):
             return self._run_metered_query(self._loop_reader, query, index_min)
         if isinstance(query, (ListObjects, ListParts)) and (listing := self._list_if_short(query, index_min)):
             return cast("A", listing)
