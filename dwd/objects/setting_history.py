@@ -88,7 +88,7 @@ def build_history_update(
         digest=hash_setting(after),
     )
     old = meta.view.documents(bucket).get(name, b"")
-    new = zlib.compress(to_json(_History(changes=trim_history([*_decode(old), change]))))
+    new = zlib.compress(to_json(_History(changes=trim_history([*_decode(old), change]))), zlib.Z_BEST_SPEED)
     return HistoryUpdate(kind=name, document=new, replaces=old)
 
 
