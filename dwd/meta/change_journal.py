@@ -52,6 +52,9 @@ class Touched(frozenset[Part]):
 
     names: frozenset[Name] = frozenset()
 
+    def list_names(self, subject: Subject) -> list[str]:
+        return [name for own, name in self.names if own is subject]
+
 
 @frozen
 class Changes:

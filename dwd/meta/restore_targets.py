@@ -16,12 +16,15 @@ from dwd.base.regions import Federation, Region, RegionState
 from dwd.meta.core.control import read
 from dwd.meta.core.control.records import table
 from dwd.meta.core.control.records.commands import ListRecords, RecordRow
-from dwd.meta.core.control.replication.record_accounts import PREFIX
+from dwd.meta.core.control.replication.record_accounts import FOLDER, PREFIX
 from dwd.meta.core.tx import Reader
 
 ALL_BUCKETS = ""
 NOTICE_KIND = "restore.notice"
 """The replicated records in which each region, under its cluster's ID, lists the targets of its restores."""
+_INCOMPLETE, _ATTEMPT, _PENDING = "restore.incomplete", "restore.attempt", "restore.pending"
+RECORD_KINDS = (_INCOMPLETE, _ATTEMPT, _PENDING, FOLDER)
+"""The first names in the paths of the records that `read_restore_targets` reads."""
 
 
 class Lack(StrEnum):
@@ -104,11 +107,11 @@ class RestoreTargets:
 def read_restore_targets(reader: Reader, federation: Federation | None) -> RestoreTargets:
     jobs = (row for row in read.live_jobs(reader) if row.kind == "backup.restore")
     unfinished = {_get_target({argument.name: argument.value for argument in row.arguments}) for row in jobs}
-    affected = {json.loads(row.body)["target"]["bucket"] for row in _list_records(reader, "restore.incomplete/")}
-    for attempt in (json.loads(row.body) for row in _list_records(reader, "restore.attempt/")):
+    affected = {json.loads(row.body)["target"]["bucket"] for row in _list_records(reader, f"{_INCOMPLETE}/")}
+    for attempt in (json.loads(row.body) for row in _list_records(reader, f"{_ATTEMPT}/")):
         if not attempt.get("has_ended"):
             (unfinished if _fills_target(attempt["arguments"]) else affected).add(_get_target(attempt["arguments"]))
-    if _list_records(reader, "restore.pending/"):
+    if _list_records(reader, f"{_PENDING}/"):
         unfinished.add(ALL_BUCKETS)
     notices = tuple(_read_notices(reader, federation)) if federation else ()
     affected.update(unfinished, (notice.place.bucket for notice in notices))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable
+from collections.abc import Callable, Hashable, Iterable
 
 CACHED_MAX = 10_000
 """The most entries in each cache. A full cache is cleared."""
@@ -25,6 +25,20 @@ class VersionedCache[A]:
             return self._known[name]
         value = self._known[name] = find()
         return value
+
+
+class RevisionCache[A]:
+    """A bounded cache in which each value has a revision of its own, so that a change outdates only some."""
+
+    def __init__(self) -> None:
+        self._known: dict[str, tuple[int, A]] = {}
+
+    def get(self, name: str, revision: int, find: Callable[[], A]) -> A:
+        if (known := self._known.get(name)) is None or known[0] != revision:
+            if len(self._known) >= CACHED_MAX:
+                self._known.clear()
+            known = self._known[name] = (revision, find())
+        return known[1]
 
 
 class PreparedCache[K: Hashable, A](dict[K, A]):
@@ -53,10 +67,13 @@ class PreparedCache[K: Hashable, A](dict[K, A]):
             self.pop(key, None)
         return value
 
-    def begin_change(self) -> None:
-        """Drops all values, and keeps no new ones until `end_change`, because their sources may still be outdated."""
+    def begin_change(self, keys: Iterable[K] | None = None) -> None:
+        """Drops the values of `keys`, or all. Keeps no new ones until `end_change`, since their sources may be old."""
         self._is_changing = True
-        self.clear()
+        if keys is None:
+            self.clear()
+        for key in keys or ():
+            self.pop(key, None)
 
     def end_change(self) -> None:
         self._version += 1

@@ -24,7 +24,7 @@ from dwd.base.settings.declaration import Setting
 from dwd.base.store_names import DEFAULT_REGION, format_store_name
 from dwd.base.strong_buckets import Pact
 from dwd.meta.bucket_groups import BucketGroups, has_member
-from dwd.meta.change_journal import ChangeJournal, Changes
+from dwd.meta.change_journal import ChangeJournal, Changes, Subject, Touched
 from dwd.meta.core.control import api_tokens, bucket_names, documents, keys, operators, quotas, read, remotes
 from dwd.meta.core.control.commands import Holder, Quota
 from dwd.meta.core.control.events import read as events
@@ -64,9 +64,9 @@ from dwd.meta.core.control.state import Part
 from dwd.meta.core.control.user_state import UserState, list_user_names, read_user_state
 from dwd.meta.core.tx import Reader
 from dwd.meta.document_search import DocumentSearch
-from dwd.meta.restore_targets import RestoreTargets, read_restore_targets
+from dwd.meta.restore_targets import RECORD_KINDS, RestoreTargets, read_restore_targets
 from dwd.meta.store.databases import Readable
-from dwd.meta.versioned_cache import PreparedCache, VersionedCache
+from dwd.meta.versioned_cache import PreparedCache, RevisionCache, VersionedCache
 from dwd.runtime.throttle import Throttle
 
 TOPOLOGY = frozenset({Part.TOPOLOGY})
@@ -88,31 +88,38 @@ class ControlView:
         self._databases = databases
         self._loop = asyncio.get_running_loop()
         self._versions = dict.fromkeys(Part, 0)
-        self._prepared: list[tuple[frozenset[Part], PreparedCache[Any, Any]]] = []
+        self._prepared: list[tuple[frozenset[Part], frozenset[str], PreparedCache[Any, Any]]] = []
+        """Each cache, after the parts and the kinds of record that it depends on."""
         self._prepared_lock = threading.Lock()
         self._journal = ChangeJournal()
         self._starts: tuple[Topology, list[bytes]] | None = None
         self._topology = self._prepare_whole(Part.TOPOLOGY, read.topology)
         self._jobs = self._prepare_whole(Part.JOBS, read.live_jobs)
         self._restore_targets: PreparedCache[None, RestoreTargets] = self.prepare(
-            {Part.JOBS, Part.RECORDS, Part.REGIONS},
+            {Part.JOBS, Part.REGIONS},
             lambda _: self._read(lambda reader: read_restore_targets(reader, _read_federation(reader))),
+            record_kinds=RECORD_KINDS,
         )
         self._federation = self._prepare_whole(Part.REGIONS, _read_federation)
-        self._buckets = self._prepare_rows(Part.BUCKETS, read.bucket)
-        self._first_buckets: PreparedCache[str, BucketsAnswer] = self._prepare_rows(
-            Part.BUCKETS, lambda reader, owner: read.buckets(reader, ListBuckets(owner=owner, limit=read.PAGE_MAX))
+        self._first_buckets: PreparedCache[str, BucketsAnswer] = self.prepare(
+            {Part.BUCKETS},
+            lambda owner: self._read(partial(read.buckets, query=ListBuckets(owner=owner, limit=read.PAGE_MAX))),
         )
-        self._documents = self._prepare_rows(Part.BUCKETS, _read_documents)
-        self._classifications = self.prepare({Part.BUCKETS}, self._decode_classification)
+        self._buckets = PreparedCache[str, BucketRow | None](lambda name: self._read(partial(read.bucket, name=name)))
+        self._documents = PreparedCache[str, Mapping[str, bytes]](
+            lambda name: self._read(partial(_read_documents, bucket=name))
+        )
+        self._classifications = PreparedCache(self._decode_classification)
+        self._by_bucket: tuple[PreparedCache[str, Any], ...] = (self._buckets, self._documents, self._classifications)
+        """The caches whose values depend only on the rows of the bucket that is their key."""
         self._bucket_settings: PreparedCache[str, dict[str, Any]] = self.prepare({Part.TOPOLOGY}, lambda _: {})
         self._operators: tuple[int, OperatorsAnswer] | None = None
         self._remotes: tuple[int, dict[str, RemoteRow]] | None = None
         self._named_keys: tuple[int, dict[str, NamedKeyRow]] | None = None
         self._outlook = VersionedCache[bytes]()
-        self._record_kinds: dict[str, tuple[int, bool]] = {}
-        self._records = VersionedCache[tuple[RecordRow, ...]]()
-        self._single_records = VersionedCache[RecordRow | None]()
+        self._record_kinds = RevisionCache[bool]()
+        self._records = RevisionCache[tuple[RecordRow, ...]]()
+        self._single_records = RevisionCache[RecordRow | None]()
         self._identities = VersionedCache[int]()
         self._search = DocumentSearch(
             self.list_changes, lambda after: self._read(partial(bucket_names.list_documents, after=after))
@@ -164,7 +171,7 @@ class ControlView:
         return values[setting.name]
 
     def documents(self, bucket: str) -> Mapping[str, bytes]:
-        """Returns the bucket's configuration documents by kind, cached until any bucket changes."""
+        """Returns the bucket's configuration documents by kind, cached until the bucket changes."""
         return self._documents[bucket]
 
     def has_owned(self, user: str, bucket: BucketRow) -> bool:
@@ -373,18 +380,16 @@ class ControlView:
         def load(reader: Reader) -> bool:
             return bool(records.list_records(reader, ListRecords(prefix=f"{kind}/", limit=1)).records)
 
-        revision = self.record_revision(kind)
-        if (known := self._record_kinds.get(kind)) is None or known[0] != revision:
-            known = self._record_kinds[kind] = (revision, self._read(load))
-        return known[1]
+        return self._record_kinds.get(kind, self.record_revision(kind), lambda: self._read(load))
 
     def records(self, prefix: str) -> tuple[RecordRow, ...]:
-        """Returns the first page of records under `prefix`. The result is cached until any record changes."""
+        """Returns the first page of records under `prefix`. The result is cached until a record of its kind changes."""
         load = partial(records.list_records, query=ListRecords(prefix=prefix))
-        return self._records.get(prefix, self._versions[Part.RECORDS], lambda: self._read(load).records)
+        revision = self.record_revision(prefix) if "/" in prefix else self._versions[Part.RECORDS]
+        return self._records.get(prefix, revision, lambda: self._read(load).records)
 
     def find_record(self, path: str) -> RecordRow | None:
-        return self._single_records.get(path, self._versions[Part.RECORDS], lambda: self.read_record(path))
+        return self._single_records.get(path, self.record_revision(path), lambda: self.read_record(path))
 
     def read_record(self, path: str) -> RecordRow | None:
         """Reads a record without the cache, which is cleared only a moment after other reads can see a commit."""
@@ -514,7 +519,7 @@ class ControlView:
         return self._jobs[None]
 
     def restore_targets(self) -> RestoreTargets:
-        """Returns the buckets that restores have left incomplete. The object changes with any job or record."""
+        """Returns the buckets that restores have left incomplete. The object changes with any job."""
         return self._restore_targets[None]
 
     def job(self, job: JobId) -> JobRow | None:
@@ -538,15 +543,17 @@ class ControlView:
         with self._prepared_lock:
             return self._journal.count_record_changes(kind)
 
-    def prepare[K: Hashable, A](self, parts: Iterable[Part], compute: Callable[[K], A]) -> PreparedCache[K, A]:
+    def prepare[K: Hashable, A](
+        self, parts: Iterable[Part], compute: Callable[[K], A], *, record_kinds: Iterable[str] = ()
+    ) -> PreparedCache[K, A]:
         """Returns a mapping that calls `compute` once for each key, and again only after one of `parts` has changed.
 
-        `parts` must cover everything that `compute` reads. Unlike a watcher, the mapping is current as soon as the
-        change is applied. The view keeps it forever, so create it once.
+        `parts` must cover everything that `compute` reads, except for the records of `record_kinds`. Unlike a watcher,
+        the mapping is current as soon as the change is applied. The view keeps it forever, so create it once.
         """
         cache = PreparedCache(compute)
         with self._prepared_lock:
-            self._prepared.append((frozenset(parts), cache))
+            self._prepared.append((frozenset(parts), frozenset(record_kinds), cache))
         return cache
 
     def watch(self, callback: Callable[[], None], parts: frozenset[Part]) -> Callable[[], None]:
@@ -577,9 +584,6 @@ class ControlView:
     def _prepare_whole[A](self, part: Part, load: Callable[[Reader], A]) -> PreparedCache[None, A]:
         return self.prepare({part}, lambda _: self._read(load))
 
-    def _prepare_rows[A](self, part: Part, load: Callable[[Reader, str], A]) -> PreparedCache[str, A]:
-        return self.prepare({part}, lambda name: self._read(lambda reader: load(reader, name)))
-
     def _select_buckets(
         self, list_all: Callable[[Reader], tuple[str, ...]], is_selected: Callable[[Reader, str], bool]
     ) -> BucketGroups[bool]:
@@ -601,9 +605,13 @@ class ControlView:
         Caches are filled from each other, so all of them are emptied before any may keep a value again.
         """
         with self._prepared_lock:
-            outdated = [cache for sources, cache in self._prepared if sources & parts]
+            outdated = [cache for sources, kinds, cache in self._prepared if _is_affected(sources, kinds, parts)]
             for cache in outdated:
                 cache.begin_change()
+            if Part.BUCKETS in parts:
+                outdated += self._by_bucket
+                for cache in self._by_bucket:
+                    cache.begin_change(parts.list_names(Subject.BUCKET) if isinstance(parts, Touched) else None)
             for part in parts:
                 self._versions[part] += 1
             for cache in outdated:
@@ -623,6 +631,15 @@ class ControlView:
         for parts, callback in list(self._watchers.values()):
             if parts & changed:
                 callback()
+
+
+def _is_affected(sources: frozenset[Part], record_kinds: frozenset[str], changed: frozenset[Part]) -> bool:
+    """Returns whether a commit has changed one of these parts, or may have changed a record of one of these kinds."""
+    if not sources.isdisjoint(changed):
+        return True
+    if not record_kinds or Part.RECORDS not in changed:
+        return False
+    return not (isinstance(changed, Touched) and record_kinds.isdisjoint(changed.list_names(Subject.RECORDS)))
 
 
 def _read_federation(reader: Reader) -> Federation | None:

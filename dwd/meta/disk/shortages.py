@@ -41,7 +41,6 @@ _STORING = frozenset(
         PlaceVersions,
     }
 )
-_PARTS = (Part.RECORDS, Part.TOPOLOGY)
 
 
 @frozen
@@ -60,7 +59,9 @@ class DiskShortages:
 
     def __init__(self, view: ControlView) -> None:
         self._view = view
-        self._by_node: PreparedCache[None, dict[NodeId, DiskShortage]] = view.prepare(_PARTS, lambda _: self._load())
+        self._by_node: PreparedCache[None, dict[NodeId, DiskShortage]] = view.prepare(
+            {Part.TOPOLOGY}, lambda _: self._load(), record_kinds={KIND}
+        )
 
     def by_node(self) -> dict[NodeId, DiskShortage]:
         """Returns the shortages of the nodes that are up and run a release that reports them."""

@@ -9,6 +9,7 @@ import pytest
 
 from dwd.base.errors import Unavailable
 from dwd.blocks.placement.goals import GOAL
+from dwd.meta.change_journal import Subject, Touched
 from dwd.meta.core.control.state import Part
 from dwd.meta.versioned_cache import CACHED_MAX, PreparedCache
 from dwd.meta.view import ControlView
@@ -60,6 +61,34 @@ async def test_value_is_not_kept_when_its_source_has_yet_to_be_emptied(view_and_
     state[0] = "new"
     commit(Part.BUCKETS)
     assert derived["a"] == "new"
+
+
+def name_change(part: Part, subject: Subject, name: str) -> Touched:
+    touched = Touched({part})
+    touched.names = frozenset({(subject, name)})
+    return touched
+
+
+@pytest.mark.parametrize(
+    ("part", "subject", "lookup", "own"),
+    [
+        (Part.BUCKETS, Subject.BUCKET, lambda view: view.bucket("a"), "a"),
+        (Part.BUCKETS, Subject.BUCKET, lambda view: view.documents("a"), "a"),
+        (Part.RECORDS, Subject.RECORDS, lambda view: view.records("a/"), "a"),
+        (Part.RECORDS, Subject.RECORDS, lambda view: view.find_record("a/b"), "a"),
+        (Part.RECORDS, Subject.RECORDS, lambda view: view.restore_targets(), "restore.attempt"),
+    ],
+)
+async def test_value_is_read_again_only_when_its_own_rows_may_have_changed(part, subject, lookup, own):
+    databases = Mock()
+    view, read = ControlView(databases), databases.readers().run_in_transaction
+    lookup(view)
+    counts = []
+    for change in (name_change(part, subject, "other"), name_change(part, subject, own), frozenset({part})):
+        databases.on_changed.call_args.args[0](change)
+        lookup(view)
+        counts.append(read.call_count)
+    assert counts == [1, 2, 3]
 
 
 def test_cache_stays_bounded_with_many_buckets():
