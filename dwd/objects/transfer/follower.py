@@ -18,7 +18,7 @@ from dataclasses import replace
 from dwd.base import backoff
 from dwd.base.errors import Conflict, SafetyRefused
 from dwd.base.ids import job_name
-from dwd.base.units import DAY_SECONDS, counted
+from dwd.base.units import DAY_SECONDS, KIB, counted
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.objects.s3client.ports import RemoteBucket, RemoteObject
 from dwd.objects.s3protocol.dates import iso_date
@@ -28,10 +28,10 @@ from dwd.objects.transfer.change_feed import TRUNCATED, TRUSTED_MS, ChangeFeed, 
 from dwd.objects.transfer.core.backlog import Backlog, Cause
 from dwd.objects.transfer.core.comparison import Scrutiny
 from dwd.objects.transfer.core.marks import Marking
-from dwd.objects.transfer.core.progress import FailedObject, SweepProgress, decode_status, encode_status
+from dwd.objects.transfer.core.progress import FailedObject, SweepProgress, decode_status, encode_status, truncate_rows
 from dwd.objects.transfer.core.target_history import TargetHistory
 from dwd.objects.transfer.differences import Mismatch
-from dwd.objects.transfer.mirror_records import Findings, MirrorRecords
+from dwd.objects.transfer.mirror_records import Findings, MirrorRecords, list_open_uploads
 from dwd.objects.transfer.mirror_spec import MirrorSpec
 from dwd.objects.transfer.mirror_sweep import MirrorSweep
 from dwd.objects.transfer.recreation import MADE_AGAIN, SourceEvidence, Witness
@@ -53,6 +53,10 @@ RECHECK_MS_MIN, RECHECK_FACTOR = 3_600_000, 10
 THOROUGH_MS = 7 * DAY_SECONDS * 1_000
 """How often a mirror into this cluster compares all tags. No listing shows that they have changed."""
 KEYS_NAMED = 3
+UPLOADS_BYTES_MAX = 128 * KIB
+"""The room for open uploads in the findings. It holds all running ones. JSON's escapes can triple it."""
+UPLOADS_MAX = 32
+"""With more open uploads, those of failed copies are aborted, and not kept for a retry."""
 MASS_OBJECTS_MIN = 100
 """In a smaller source, only the deletion of the last objects is held back."""
 
@@ -83,7 +87,7 @@ class Follower:
         self._tasks = asyncio.TaskGroup()
         start = FeedPoint(number=0, positions=saved.positions, read_ms=self._status.in_step_ms)
         self._background = BackgroundCopies(self._tasks, start)
-        self.uploads = {upload.name: upload for upload in self.tally.uploads}
+        self.uploads = list_open_uploads(job.cursor, saved)
         self._witness = Witness(spec.between.prefix)
         self._evidence = SourceEvidence(places, spec.between)
         self._doubts_source = False
@@ -259,6 +263,8 @@ class Follower:
                 self._backlog.remove(key)
         self._note_overflow(unlisted)
         await self._sync_keys(repeated, sweep)
+        if len(self.uploads) > UPLOADS_MAX:
+            await (sweep or await self._create_sweep()).discard_uploads(self.uploads.keys() - {*self._background.keys})
 
     async def _read_feed(self, feed: ChangeFeed, sweep: MirrorSweep | None) -> int:
         """Returns the time up to which all changes were read, or 0 if more remain."""
@@ -374,6 +380,7 @@ class Follower:
             await sweep.prune()
         unseen = self._backlog.listed.keys() - {*self._seen, *self._background.keys}
         await self._sync_keys(unseen, sweep, refills=refills)
+        await sweep.discard_uploads(self.uploads.keys() - {*self._backlog.listed, *self._background.keys})
 
     async def _sweep_versions(self) -> None:
         _ = await self._open_sides()  # raises if the target overlaps that of another job
@@ -444,6 +451,7 @@ class Follower:
             self._state,
             positions=dict((self._background.find_oldest_point() or self._background.point).positions),
             pending=tuple(backlog.listed[key] for key in sorted(backlog.listed)),
+            uploads=truncate_rows(tuple(self.uploads.values()), UPLOADS_BYTES_MAX),
             unlisted=dict(+backlog.unlisted),
             failed=failed,
             foreign=foreign if is_foreign else 0,

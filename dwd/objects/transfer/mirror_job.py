@@ -27,11 +27,10 @@ from dwd.objects.s3client.bucket import HttpBucket
 from dwd.objects.s3client.ports import RemoteBucket
 from dwd.objects.transfer.bill import describe_mirror_bill
 from dwd.objects.transfer.bucket_pair import BucketOpener
-from dwd.objects.transfer.core.progress import decode_status
 from dwd.objects.transfer.differences import Comparison, ObjectComparison
 from dwd.objects.transfer.follower import Follower
 from dwd.objects.transfer.lookup import read_first_page
-from dwd.objects.transfer.mirror_records import MirrorRecords
+from dwd.objects.transfer.mirror_records import MirrorRecords, list_open_uploads
 from dwd.objects.transfer.mirror_spec import NAME, MirrorSpec, read_spec
 from dwd.objects.transfer.reservations import OVERLAP
 from dwd.objects.transfer.size_estimate import count_first_pages, count_versions
@@ -158,8 +157,8 @@ class MirrorKind:
     async def cancelled(self, job: RunningJob) -> None:
         """Aborts incomplete uploads, and keeps the mirrored objects. Uploads that cannot be aborted are logged."""
         spec = read_spec(job.arguments)
+        uploads = list(list_open_uploads(job.cursor, await self._records.read_findings(job.id)).values())
         await self._records.forget(spec, job.fence)
-        uploads = list(decode_status(job.cursor).tally.uploads)
         try:
             _, target = await self._open_buckets(spec)
             while uploads:

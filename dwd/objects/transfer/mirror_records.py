@@ -20,7 +20,7 @@ from dwd.meta.jobs.kinds import RunningJob
 from dwd.meta.records import RecordCopy, Records
 from dwd.objects.s3client.ports import RemoteBucket
 from dwd.objects.transfer.core.backlog import Cause, PendingKey
-from dwd.objects.transfer.core.progress import decode_status
+from dwd.objects.transfer.core.progress import OpenUpload, decode_status
 from dwd.objects.transfer.core.target_history import CLOCK_SKEW_MS_MAX, TargetHistory
 from dwd.objects.transfer.mirror_spec import NAME, MirrorSpec, read_spec
 
@@ -40,6 +40,8 @@ class Findings:
     overlap: str = ""
     """If the mirror has paused because it cannot share its target with another job: with which, and what to do."""
     pending: tuple[PendingKey, ...] = ()
+    uploads: tuple[OpenUpload, ...] = ()
+    """The open uploads. The job's cursor learns of them sooner, but has room for only a few."""
     unlisted: Mapping[Cause, int] = field(default_factory=dict)
     """The numbers of pending keys for which there was no room."""
     recounted: Mapping[Cause, int] = field(default_factory=dict)
@@ -177,6 +179,11 @@ class MirrorRecords:
                 if name_history(other) == name_history(spec):
                     return row.job
         return None
+
+
+def list_open_uploads(cursor: bytes, findings: Findings) -> dict[str, OpenUpload]:
+    """Returns the uploads that a mirror has recorded, by name."""
+    return {upload.name: upload for upload in (*findings.uploads, *decode_status(cursor).tally.uploads)}
 
 
 def read_local_findings(view: RecordCopy, job: JobId) -> Findings:

@@ -27,7 +27,8 @@ KEPT_NEWER = "the target object is newer and was kept"
 class OpenUpload:
     """An incomplete multipart upload at the target.
 
-    `etag` is the source object's ETag. `version` is set only when versions are imported.
+    `etag` is the source object's ETag, followed by what the copy's mark says if that differs. `version` is set only
+    when versions are imported.
     """
 
     key: str
@@ -112,18 +113,18 @@ class SweepProgress:
         by_key: dict[str, FailedObject] = {}
         for failure in sorted((*self.troubles, *added), key=lambda failure: failure.why == KEPT_NEWER):
             _ = by_key.setdefault(failure.key, failure)
-        named = _truncate_rows(tuple(by_key.values())[:TROUBLES_MAX], TROUBLES_BYTES_MAX)
+        named = truncate_rows(tuple(by_key.values())[:TROUBLES_MAX], TROUBLES_BYTES_MAX)
         return replace(self, troubles=named, trouble_count=self.trouble_count + len(added))
 
     def with_uploads(self, begun: Iterable[OpenUpload]) -> SweepProgress:
         """Returns the progress with these open uploads recorded, as far as they fit.
 
-        A node that takes over the job restarts any upload that is not recorded.
+        A mirror keeps the rest in its findings. Other jobs restart them after a change of nodes.
         """
-        return replace(self, uploads=_truncate_rows(tuple(begun), UPLOADS_BYTES_MAX))
+        return replace(self, uploads=truncate_rows(tuple(begun), UPLOADS_BYTES_MAX))
 
 
-def _truncate_rows(rows: tuple[Any, ...], limit: int) -> tuple[Any, ...]:
+def truncate_rows(rows: tuple[Any, ...], limit: int) -> tuple[Any, ...]:
     """Returns as many of `rows` as fit into `limit` bytes."""
     fitting, used = [], 0
     for row in rows:

@@ -277,6 +277,34 @@ async def test_upload_is_aborted_when_its_object_is_gone(site, monkeypatch, last
         assert abort.await_count == 1
 
 
+@pytest.mark.parametrize("ending", ["resumed", "deleted", "cancelled"])
+async def test_uploads_without_room_in_the_cursor_are_not_left_behind(site, monkeypatch, ending) -> None:
+    keys, calls = [letter * 1_000 for letter in "uvwxyz"], {}
+    for name in ("begin_upload", "complete_upload", "abort_upload"):
+        monkeypatch.setattr(site.target, name, calls.setdefault(name, AsyncMock(wraps=getattr(site.target, name))))
+    async with site.running():
+        for key in keys:
+            await site.change_in_parts(key)
+    await site.delete(site.source, *(keys if ending == "deleted" else ()))
+    site.restart()
+    if ending == "cancelled":
+        await site.kind.cancelled(site.job)
+    else:
+        async with site.running():
+            await site.finish(*keys)
+    counts = [call.await_count for call in calls.values()]
+    assert counts == ([6, 6, 0] if ending == "resumed" else [6, 0, 6])
+
+
+async def test_uploads_of_failed_copies_are_aborted_when_there_are_too_many(site, monkeypatch) -> None:
+    monkeypatch.setattr(follower, "UPLOADS_MAX", 0)
+    monkeypatch.setattr(site.target, "abort_upload", abort := AsyncMock(wraps=site.target.abort_upload))
+    monkeypatch.setattr(site.target, "put_part", AsyncMock(side_effect=PermissionDenied("remote.denied", "no")))
+    async with site.running():
+        await site.change_in_parts("a")
+    assert abort.called
+
+
 @pytest.mark.parametrize("in_parts", [False, True])
 async def test_copy_that_outlasts_the_upgrade_gets_digests(site, in_parts) -> None:
     site.meta.active_version = 22
