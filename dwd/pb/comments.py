@@ -1670,7 +1670,7 @@ COMMENTS = {
     'dwd.admin.v1.RemoteBucketPolicy.document': 'Empty if the bucket has no policy.',
     'dwd.admin.v1.RemoteInfo.endpoint': 'The S3 endpoint. Empty means AWS.',
     'dwd.admin.v1.RemoteInfo.probed': "True if the remote's features were probed. This happens when a mirror, storage class or backup first writes to it.",
-    'dwd.admin.v1.RemoteInfo.supports': 'Any of "content-md5", "encrypted", "if-match", "if-match-unquoted", "if-none-match", "object-lock", "sse-s3" and "tags".',
+    'dwd.admin.v1.RemoteInfo.supports': 'Any of "content-md5", "encrypted", "if-match", "if-match-unquoted", "if-none-match", "kms-checksum", "object-lock", "sse-s3" and "tags".',
     'dwd.admin.v1.Remotes': 'Any node can serve these calls.',
     'dwd.admin.v1.Remotes.GetRemoteBucketPolicy': "Asks the remote for a bucket's policy. Errors: InvalidArgument, NotFound, PermissionDenied, Unavailable.",
     'dwd.admin.v1.Remotes.ListRemoteBuckets': 'Asks the remote for its buckets. Errors: NotFound, PermissionDenied, Unavailable.',

@@ -49,7 +49,7 @@ class RequestWindow:
             raise
         self.record(loop.time() - began)
 
-    async def run[A](self, items: Iterable[A], act: Callable[[A], Awaitable[None]]) -> None:
+    async def run[A](self, items: Iterable[A], act: Callable[[A], Awaitable[object]]) -> None:
         """Runs `act` on the items concurrently, at most `size` at a time, and starts the calls in order.
 
         The first failure cancels the other calls, and is raised unchanged.
@@ -59,7 +59,7 @@ class RequestWindow:
         async def request(item: A) -> None:
             nonlocal running
             with self.measure():
-                await act(item)
+                _ = await act(item)
             running -= 1
             has_ended.set()
 

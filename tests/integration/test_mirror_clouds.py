@@ -246,6 +246,48 @@ def test_edits_are_held_back_and_what_servers_format_anew_is_not(node, open_targ
             assert list_differences(node, target.job) == expected, target.name
 
 
+def test_new_contents_under_the_same_metadata_are_held_back_and_own_copies_are_not_read(node, open_targets) -> None:
+    targets, rng = open_targets("kms", "minio"), random.Random(SEED)
+    ours = {"small": b"ours", "whole": rng.randbytes(2 * MIB), "in parts": rng.randbytes(9 * MIB)}
+    with node.daemon() as daemon:
+        node.wait_ready(daemon)
+        here = client_at(node.s3_settings(), f"http://{node.s3}")
+        here.create_bucket(Bucket="data")
+        for key, content in ours.items():
+            for folder in ("own", "rewritten"):
+                here.upload_fileobj(io.BytesIO(content), "data", f"{folder}/{key}")
+        for target in targets:
+            start_mirror(node, target)
+        wait_for_health(node, "in sync")
+        for target in targets:
+            assert (list_differences(node, target.job), target.front.downloads) == ({}, 0), target.name
+        tags = [{"Key": "scan", "Value": "clean"}]  # with KMS, MinIO drops the checksum of a copy that it writes again
+        here.put_object_tagging(Bucket="data", Key="own/in parts", Tagging={"TagSet": tags})
+        for target in targets:
+            until("the tag arrives", lambda t=target: _has_tags(t, "own/in parts", tags))
+            for key, content in ours.items():
+                name = f"rewritten/{key}"
+                kept = {"Metadata": target.s3.head_object(Bucket=target.bucket, Key=name)["Metadata"]}
+                target.theirs[name] = content[::-1]
+                target.s3.upload_fileobj(
+                    io.BytesIO(content[::-1]), target.bucket, name, {"ContentType": NO_TYPE, **kept}
+                )
+            assert list_differences(node, target.job) == dict.fromkeys(target.theirs, "overwritten_there"), target.name
+        daemon.process.kill()
+    with node.daemon() as daemon:
+        node.wait_ready(daemon)
+        writers = Writers(here, targets)
+        writers.ours = {"own/small": b"mine", "rewritten/small": b"mine"}
+        for key, content in writers.ours.items():
+            here.put_object(Bucket="data", Key=key, Body=content)
+        for key in ("own/whole", "own/in parts", "rewritten/whole", "rewritten/in parts"):
+            here.delete_object(Bucket="data", Key=key)
+        writers.wait_until_settled()
+        wait_for_health(node, "foreign writes")
+        for target in targets:
+            assert list_differences(node, target.job).keys() == target.theirs.keys(), target.name
+
+
 def test_retagged_copy_keeps_its_class_encryption_and_lock(node, open_targets) -> None:
     (target,) = open_targets("minio")
     there, tags = target.s3, [{"Key": "scan", "Value": "clean"}]

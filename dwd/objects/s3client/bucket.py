@@ -29,6 +29,7 @@ from dwd.objects.s3client.core.features import (
     is_precondition_met,
 )
 from dwd.objects.s3client.core.object_facts import (
+    WITH_CHECKSUM,
     build_metadata_headers,
     check_download,
     has_tags,
@@ -48,9 +49,10 @@ from dwd.objects.s3client.probe import FeatureStore, probe
 from dwd.objects.s3client.reader import HttpReader
 from dwd.objects.s3client.server import Server, lowercase_headers
 from dwd.objects.s3client.upload_body import SentBody
+from dwd.objects.s3protocol.checksums import HEADER_OF
 from dwd.objects.s3protocol.dates import parse_http_date, parse_iso_date
 from dwd.objects.upload_port import Body
-from dwd.objects.values import CompletedPart, ObjectHeaders, Precondition
+from dwd.objects.values import ChecksumKind, CompletedPart, ObjectHeaders, Precondition
 from dwd.runtime.turns import run_in_steps
 
 PARTS_MAX = 10_000
@@ -60,7 +62,6 @@ _FOLDER_CHARACTERS_MAX = 240
 """The longest key prefix for the object that tests a server's features. The whole key must fit into 1,024 bytes."""
 _CLASS_NAME = re.compile(r"[A-Z][A-Z0-9_]{0,39}")
 _ARCHIVES = frozenset({"GLACIER", "DEEP_ARCHIVE"})
-_WITH_CHECKSUM: Mapping[str, str] = {"x-amz-checksum-mode": "ENABLED"}
 
 
 class HttpBucket:
@@ -159,7 +160,7 @@ class HttpBucket:
         return versions, next_position
 
     async def find(self, key: str) -> RemoteObject | None:
-        request = Request(method="HEAD", key=key, headers=_WITH_CHECKSUM)
+        request = Request(method="HEAD", key=key, headers=WITH_CHECKSUM)
         try:
             response = await self._open_as_stored(request)
         except DwError as error:
@@ -243,8 +244,12 @@ class HttpBucket:
             raise answers.malformed_response_error("an error refers to an object that was not in the delete request")
         return undeleted
 
-    async def begin_upload(self, key: str, *, headers: ObjectHeaders = NO_HEADERS) -> str:
+    async def begin_upload(
+        self, key: str, *, headers: ObjectHeaders = NO_HEADERS, checksum_kind: ChecksumKind | None = None
+    ) -> str:
         metadata = await self._build_headers(key, headers)
+        if checksum_kind is not None:
+            metadata["x-amz-checksum-algorithm"] = checksum_kind.value
         answer = await self.executor.ask(Request(method="POST", key=key, query=(("uploads", ""),), headers=metadata))
         document = answers.read_text(answer.document, "InitiateMultipartUploadResult", "UploadId")
         return await run_in_steps(document)
@@ -320,6 +325,9 @@ class HttpBucket:
 
     async def encrypts_on_request(self, key: str) -> bool:
         return Feature.SSE_S3 in await self.probe_features(key)
+
+    async def needs_checksums(self, key: str) -> bool:
+        return Feature.KMS_CHECKSUM in await self.probe_features(key)
 
     async def probe_headers(self, key: str) -> HeaderHandling:
         if self._store is None:
@@ -473,7 +481,7 @@ class HttpBucket:
         return replace(info, headers=replace(info.headers, tags=await self.read_tags(info.key)))
 
     async def _get(self, key: str, etag: str, wanted: ByteRange | None) -> aiohttp.ClientResponse:
-        headers = {**_WITH_CHECKSUM, **build_if_match(etag)}
+        headers = {**WITH_CHECKSUM, **build_if_match(etag)}
         if wanted is not None:
             headers["range"] = f"bytes={wanted.start}-{wanted.end - 1}"
         response = await self._open_as_stored(Request(method="GET", key=key, headers=headers))
@@ -489,6 +497,8 @@ class HttpBucket:
         sent = SentBody(body)
         digest = base64.b64encode(await sent.compute_md5()).decode()  # AWS requires it with a default object lock
         headers = {**request.headers, "content-length": str(sent.length), "content-md5": digest}
+        if sent.crc32:
+            headers[HEADER_OF[ChecksumKind.CRC32]] = sent.crc32
         try:
             answer = await self.executor.send(replace(request, headers=headers), sent.chunks())
         except DwError as error:

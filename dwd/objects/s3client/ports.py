@@ -14,7 +14,7 @@ from dwd.base.frozen import frozen
 from dwd.objects.core.edits import TagHistory
 from dwd.objects.core.ranges import ByteRange
 from dwd.objects.upload_port import Body
-from dwd.objects.values import Checksum, CompletedPart, ObjectHeaders, Precondition
+from dwd.objects.values import Checksum, ChecksumKind, CompletedPart, ObjectHeaders, Precondition
 
 NO_HEADERS = ObjectHeaders()
 NO_CONDITION = Precondition()
@@ -30,6 +30,8 @@ class RemoteObject:
     modified_unix_ms: int
     headers: ObjectHeaders = NO_HEADERS
     checksum: Checksum | None = None
+    stored_checksum: str = field(default="", compare=False)
+    """The value of its checksum, even if that is one of the parts' checksums, which `checksum` omits."""
     etag_is_digest: bool = True
     """Whether the ETag is the data's MD5. It is not for multipart, SSE-C and SSE-KMS objects."""
     is_encrypted: bool = field(default=False, compare=False)
@@ -79,6 +81,15 @@ class KnowsMd5(Protocol):
     async def md5(self) -> bytes: ...
 
 
+@runtime_checkable
+class KnowsCrc32(Protocol):
+    """An upload body that may come with a checksum for the server to store."""
+
+    def get_crc32(self) -> str:
+        """Returns the CRC32 in base64, or "" if none is to be sent."""
+        ...
+
+
 class RemoteReader(Body, Protocol):
     """An opened object, which can serve as the body of a put.
 
@@ -121,7 +132,7 @@ class RemoteBucket(Protocol):
         ...
 
     async def first_part_bytes(self, key: str, *, etag: str) -> int:
-        """Returns the size of a multipart object's first part, or 0 if the server does not report it."""
+        """Returns the size of a multipart object's first part, or 0 if it is unknown, or not that of the others."""
         ...
 
     async def open(self, key: str, *, etag: str = "", wanted: ByteRange | None = None) -> RemoteReader:
@@ -162,6 +173,13 @@ class RemoteBucket(Protocol):
         """Returns whether the field `kms` of an upload's headers has an effect. It may test that next to `key`."""
         ...
 
+    async def needs_checksums(self, key: str) -> bool:
+        """Returns whether only a CRC32, sent with an upload, later shows its contents. It may test that next to `key`.
+
+        That is so if the server makes ETags that are no digests, and returns such checksums.
+        """
+        ...
+
     async def probe_headers(self, key: str) -> HeaderHandling:
         """Returns how the server changes headers. It may test that next to `key`."""
         ...
@@ -188,8 +206,10 @@ class RemoteBucket(Protocol):
         """
         ...
 
-    async def begin_upload(self, key: str, *, headers: ObjectHeaders = NO_HEADERS) -> str:
-        """Starts a multipart upload and returns its id."""
+    async def begin_upload(
+        self, key: str, *, headers: ObjectHeaders = NO_HEADERS, checksum_kind: ChecksumKind | None = None
+    ) -> str:
+        """Starts a multipart upload and returns its id. With `checksum_kind`, each part needs such a checksum."""
         ...
 
     async def put_part(self, key: str, upload: str, number: int, body: Body) -> CompletedPart:

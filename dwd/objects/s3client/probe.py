@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import secrets
+import zlib
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager, suppress
 from enum import Enum, auto
@@ -22,13 +23,16 @@ from dwd.objects.s3client.core.object_facts import (
     NO_TYPE,
     SSE_S3,
     SYSTEM_HEADERS,
+    WITH_CHECKSUM,
     is_google,
     parse_remote_object,
+    uses_sse_c_or_kms,
 )
 from dwd.objects.s3client.core.refusals import is_unsupported
 from dwd.objects.s3client.core.requests import Request, content_md5
 from dwd.objects.s3client.executor import Answer, RequestExecutor
 from dwd.objects.s3client.ports import HeaderHandling
+from dwd.objects.s3protocol.checksums import encode_digest
 from dwd.runtime.turns import run_in_steps
 
 HEADERS_SECONDS = 3_600.0
@@ -123,6 +127,7 @@ class _Probe:
         self._versions: list[str] = []
         self._is_encrypted = False
         """Whether the server has encrypted a write of the test object."""
+        self._uses_kms = False
 
     @asynccontextmanager
     async def create_object(self) -> AsyncIterator[_Probe]:
@@ -146,6 +151,8 @@ class _Probe:
         with suppress(DwError):  # this feature is informational, so a failure must not block the write
             if await self._try_request(Request(method="GET", query=(("object-lock", ""),))) is _Outcome.DONE:
                 features.add(Feature.OBJECT_LOCK)
+        if self._uses_kms and await self._returns_checksum():
+            features.add(Feature.KMS_CHECKSUM)
         if self._is_encrypted:
             features.add(Feature.ENCRYPTED)
         elif await self._encrypts_on_request():
@@ -218,6 +225,18 @@ class _Probe:
         self._note_version(answer)
         return False
 
+    async def _returns_checksum(self) -> bool:
+        """Writes a checksum and reads it back. AWS returns it only to credentials that may use kms:Decrypt."""
+        crc32 = encode_digest(zlib.crc32(_CONTENT).to_bytes(4))
+        try:
+            await self._write(_build_put(self._key, {"x-amz-checksum-crc32": crc32}))
+            answer = await self._executor.ask(Request(method="HEAD", key=self._key, headers=WITH_CHECKSUM))
+        except DwError as error:
+            if error.retryable:
+                raise
+            return False
+        return answer.headers.get("x-amz-checksum-crc32") == crc32
+
     async def _encrypts_on_request(self) -> bool:
         with suppress(DwError):  # a server without a key may answer with any error, also a temporary one
             await self._write(_build_put(self._key, {ENCRYPTION: SSE_S3}))
@@ -246,6 +265,7 @@ class _Probe:
     async def _write(self, request: Request) -> None:
         answer = await self._executor.send_command(request)
         self._is_encrypted |= ENCRYPTION in answer.headers or is_google(answer.headers)  # it always encrypts
+        self._uses_kms |= uses_sse_c_or_kms(answer.headers)
         self._note_version(answer)
 
     def _note_version(self, answer: Answer) -> None:

@@ -13,7 +13,7 @@ from contextlib import aclosing
 from dwd.base.errors import Corrupt, InvalidArgument
 from dwd.objects.core.checksums import is_md5_etag
 from dwd.objects.s3client.core.answers import malformed_response_error
-from dwd.objects.s3client.ports import KnowsMd5
+from dwd.objects.s3client.ports import KnowsCrc32, KnowsMd5
 from dwd.objects.upload_port import Body
 from dwd.runtime.files import Buffer
 
@@ -25,6 +25,7 @@ class SentBody:
         if body.length is None:
             raise InvalidArgument("remote.length_needed", "an upload to an S3 server requires a content length")
         self.length = body.length
+        self.crc32 = body.get_crc32() if isinstance(body, KnowsCrc32) else ""
         self.failure: Exception | None = None
         """The error that the body raised. It is kept because the connection only reports that sending failed."""
         self._body = body

@@ -38,7 +38,7 @@ from dwd.objects.transfer.own_versions import OwnVersions
 from dwd.objects.transfer.remotes import Remotes
 from dwd.objects.transfer.size_estimate import Count, count_first_pages
 from dwd.objects.upload_port import Body
-from dwd.objects.values import CompletedPart, ObjectHeaders, Precondition
+from dwd.objects.values import ChecksumKind, CompletedPart, ObjectHeaders, Precondition
 from dwd.runtime.pacing import TokenBucket
 
 CALL_SECONDS = 20.0
@@ -225,6 +225,9 @@ class PrefixView:
     async def encrypts_on_request(self, key: str) -> bool:
         return await self._whole.encrypts_on_request(self._root + key)
 
+    async def needs_checksums(self, key: str) -> bool:
+        return await self._whole.needs_checksums(self._root + key)
+
     async def probe_headers(self, key: str) -> HeaderHandling:
         return await self._whole.probe_headers(self._root + key)
 
@@ -241,8 +244,10 @@ class PrefixView:
         undeleted = await self._whole.delete([replace(entry, key=self._root + entry.key) for entry in objects])
         return tuple(replace(entry, key=entry.key.removeprefix(self._root)) for entry in undeleted)
 
-    async def begin_upload(self, key: str, *, headers: ObjectHeaders = NO_HEADERS) -> str:
-        return await self._whole.begin_upload(self._root + key, headers=headers)
+    async def begin_upload(
+        self, key: str, *, headers: ObjectHeaders = NO_HEADERS, checksum_kind: ChecksumKind | None = None
+    ) -> str:
+        return await self._whole.begin_upload(self._root + key, headers=headers, checksum_kind=checksum_kind)
 
     async def put_part(self, key: str, upload: str, number: int, body: Body) -> CompletedPart:
         return await self._whole.put_part(self._root + key, upload, number, body)

@@ -6,7 +6,10 @@ The method of verification depends on the source object:
 * If it has a checksum, or its ETag is an MD5, the data is verified against that digest while it streams.
 * If it consists of parts of one size, it is copied in the same parts. The upload is completed only if the copy has the
   same ETag.
-* Otherwise, it is copied in parts and then read a second time. The upload is completed only if both reads match.
+* Otherwise, it is copied in parts and read twice. The upload is completed only if both reads match.
+
+A mirror's mark must identify the contents before the upload begins (`contents`). The source's ETag usually does. If the
+copy cannot have that ETag, the source is hashed first.
 
 Invariants:
 
@@ -17,7 +20,6 @@ Invariants:
 
 from __future__ import annotations
 
-import hashlib
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import aclosing, asynccontextmanager
 from dataclasses import replace
@@ -25,16 +27,17 @@ from dataclasses import replace
 from dwd.base.errors import Conflict, Corrupt, DwError, NotFound
 from dwd.base.units import GIB, MIB
 from dwd.meta.jobs.core.retries import is_outage
-from dwd.objects.core.checksums import composite_etag, is_md5_etag
+from dwd.objects.core.checksums import composite_checksum, composite_etag, is_md5_etag
 from dwd.objects.core.ranges import ByteRange
 from dwd.objects.encryption import KmsOptions
 from dwd.objects.s3client.ports import RemoteBucket, RemoteObject, RemoteReader
+from dwd.objects.transfer.contents import Hashes, hash_contents
 from dwd.objects.transfer.core.comparison import MARK, build_copy_headers
-from dwd.objects.transfer.core.marks import TAGS, Marking, add_mark, read_digests
+from dwd.objects.transfer.core.marks import TAGS, Fingerprint, Marking, add_mark, compute_digests, read_digests
 from dwd.objects.transfer.core.part_sizes import choose_part_bytes, etag_part_count, fits_part_count, split_into_parts
 from dwd.objects.transfer.core.progress import OpenUpload, upload_name
 from dwd.objects.transfer.lookup import confirm_tags
-from dwd.objects.values import Checksum, CompletedPart, ObjectHeaders, Precondition
+from dwd.objects.values import Checksum, ChecksumKind, CompletedPart, ObjectHeaders, Precondition
 from dwd.runtime.files import Buffer
 from dwd.runtime.request_window import RequestWindow
 
@@ -49,13 +52,17 @@ PARTS_AT_ONCE_MAX = 12
 class MeteredBody:
     """An upload body that reports each chunk's size to the callback `passing`.
 
-    It implements `KnowsMd5`, and calls `reread` to compute the MD5 if the ETag does not provide it.
+    It implements `KnowsCrc32` and `KnowsMd5`, and calls `reread` to compute the MD5 if the ETag does not provide it.
     """
 
     def __init__(
-        self, reader: RemoteReader, passing: Callable[[int], Awaitable[None]], reread: Callable[[], Awaitable[bytes]]
+        self,
+        reader: RemoteReader,
+        passing: Callable[[int], Awaitable[None]],
+        reread: Callable[[], Awaitable[Hashes]],
+        crc32: str = "",
     ) -> None:
-        self._reread = reread
+        self._reread, self._crc32 = reread, crc32
         self.length = reader.length
         self._reader = reader
         self._passing = passing
@@ -64,10 +71,13 @@ class MeteredBody:
         info = self._reader.info
         if self.length == info.size and info.etag_is_digest and is_md5_etag(info.etag):
             return bytes.fromhex(info.etag)
-        return await self._reread()
+        return bytes.fromhex((await self._reread()).md5)
+
+    def get_crc32(self) -> str:
+        return self._crc32
 
     def checksum(self) -> Checksum | None:
-        return self._reader.checksum()
+        return Checksum(kind=ChecksumKind.CRC32, value=self._crc32) if self._crc32 else self._reader.checksum()
 
     async def chunks(self) -> AsyncGenerator[Buffer]:
         async with aclosing(self._reader.chunks()) as chunks:
@@ -113,18 +123,17 @@ class Copier:
 
         Raises Conflict remote.changed if either has changed, Conflict remote.archived, Corrupt and the buckets' errors.
         """
-        precondition = Precondition(if_none_match=("*",)) if there is None else Precondition(if_match=(there.etag,))
         parts = etag_part_count(wanted.etag)
         if not wanted.size or (not parts and wanted.size <= PUT_BYTES_MAX):
-            if await self._copy_whole(wanted, precondition):
+            if await self._copy_whole(wanted, there):
                 return
         elif parts:
             part_bytes = await self._source.first_part_bytes(wanted.key, etag=wanted.etag)
             if fits_part_count(wanted.size, part_bytes, parts) and await self._copy_parts(
-                wanted, part_bytes, precondition, keeps_etag=True
+                wanted, part_bytes, there, keeps_etag=True
             ):
                 return
-        _ = await self._copy_parts(wanted, choose_part_bytes(wanted.size), precondition, keeps_etag=False)
+        _ = await self._copy_parts(wanted, choose_part_bytes(wanted.size), there, keeps_etag=False)
 
     async def abort_uploads(self) -> None:
         """Aborts all incomplete uploads."""
@@ -138,7 +147,7 @@ class Copier:
     def _get_upload_name(self, key: str) -> str:
         return upload_name(key, self._version)
 
-    async def _build_headers(self, info: RemoteObject, listed: RemoteObject) -> ObjectHeaders:
+    async def _build_headers(self, info: RemoteObject, listed: RemoteObject, fingerprint: Fingerprint) -> ObjectHeaders:
         if self._needs_encryption and info.is_encrypted and not await self._target.can_encrypt(listed.key):
             raise Conflict("transfer.no_encryption", "the target would not encrypt it; mirror with --no-encryption")
         headers = info.headers
@@ -146,7 +155,7 @@ class Copier:
             headers = build_copy_headers(info, modified_unix_ms=listed.modified_unix_ms)
         tags = headers.tags if self._needs_tags else {}
         headers = replace(headers, tags=tags, kms=KmsOptions() if info.is_encrypted else None)
-        return add_mark(headers, listed, self._marking)
+        return add_mark(headers, listed, self._marking, fingerprint)
 
     async def retag(self, wanted: RemoteObject, copy: RemoteObject, tags: Mapping[str, str]) -> None:
         """Gives a copy the tags of its source. A mirror writes a remote copy again, because its mark describes them."""
@@ -162,7 +171,11 @@ class Copier:
         """Returns False if the server does not copy the object onto itself, as for one that it has archived."""
         if (original := await self._source.find(wanted.key)) is None or original.etag != wanted.etag:
             return False
-        headers = await self._build_headers(original, wanted)
+        known = [wanted.etag, copy.etag, copy.stored_checksum]
+        if not is_md5_etag(wanted.etag):  # AWS joins the parts, and computes the ETag and the checksum anew
+            whole = await self._hash_source(wanted, None, with_crc32=True)
+            known += [whole.md5, whole.crc32]
+        headers = await self._build_headers(original, wanted, Fingerprint.of(*known))
         try:
             await self._target.rewrite(copy, headers)
         except DwError as error:
@@ -187,17 +200,28 @@ class Copier:
         if not await self._target.keeps_tags(key):
             raise Conflict("transfer.no_tags", "it was copied, but the target keeps no tags; mirror with --no-tags")
 
-    async def _copy_whole(self, wanted: RemoteObject, precondition: Precondition) -> bool:
+    async def _copy_whole(self, wanted: RemoteObject, there: RemoteObject | None) -> bool:
         """Copies with a single PUT. Returns False without copying if the source gives no digest to verify against."""
         async with self._open_source(wanted, None) as reader:
             if wanted.size and not reader.verifies:
                 return False
-            headers = await self._build_headers(replace(reader.info, etag=wanted.etag), wanted)
-            body = MeteredBody(reader, self._passing, lambda: self._compute_md5(wanted, None, counted=False))
-            _ = await self._target.put(wanted.key, body, headers=headers, precondition=precondition)
+            stored = reader.checksum()
+            crc32 = await self._find_crc32(wanted, stored) if await self._needs_checksums(wanted.key) else ""
+            fingerprint = Fingerprint.of(wanted.etag, crc32 or (stored.value if stored else ""))
+            headers = await self._build_headers(replace(reader.info, etag=wanted.etag), wanted, fingerprint)
+            body = MeteredBody(reader, self._passing, lambda: self._hash_source(wanted, None), crc32)
+            _ = await self._target.put(wanted.key, body, headers=headers, precondition=_build_precondition(there))
         if headers.tags:
             await self._require_tags_kept(wanted.key)
         return True
+
+    async def _needs_checksums(self, key: str) -> bool:
+        return self._marking is Marking.FULL and await self._target.needs_checksums(key)
+
+    async def _find_crc32(self, wanted: RemoteObject, stored: Checksum | None) -> str:
+        if stored is not None and stored.kind is ChecksumKind.CRC32:
+            return stored.value
+        return (await self._hash_source(wanted, None, with_crc32=True)).crc32
 
     @asynccontextmanager
     async def _open_source(self, wanted: RemoteObject, span: ByteRange | None) -> AsyncIterator[RemoteReader]:
@@ -214,46 +238,77 @@ class Copier:
         finally:
             await reader.close()
 
-    async def _compute_md5(self, wanted: RemoteObject, span: ByteRange | None, *, counted: bool) -> bytes:
-        """Reads a range of the source and returns its MD5. With `counted`, the bytes count against the rate limit."""
-        digest = hashlib.md5(usedforsecurity=False)
-        async with self._open_source(wanted, span) as reader, aclosing(reader.chunks()) as chunks:
-            async for chunk in chunks:
-                digest.update(chunk)
-                await self._passing(len(chunk) if counted else 0)
-        return digest.digest()
+    async def _hash_source(self, wanted: RemoteObject, span: ByteRange | None, *, with_crc32: bool = False) -> Hashes:
+        """Reads a range of the source. The bytes count against the rate limit only if nothing else verifies them."""
+        async with self._open_source(wanted, span) as reader:
+            return await hash_contents(
+                reader, lambda count: self._passing(0 if reader.verifies else count), with_crc32=with_crc32
+            )
 
     async def _copy_parts(
-        self, wanted: RemoteObject, part_bytes: int, precondition: Precondition, *, keeps_etag: bool
+        self, wanted: RemoteObject, part_bytes: int, there: RemoteObject | None, *, keeps_etag: bool
     ) -> bool:
         """Copies with a multipart upload. With `keeps_etag`, aborts and returns False if the ETag would differ."""
-        upload, parts = await self._resume_or_begin_upload(wanted, part_bytes)
-        spans = split_into_parts(wanted.size, part_bytes)
+        spans, with_crc32 = split_into_parts(wanted.size, part_bytes), await self._needs_checksums(wanted.key)
+        numbers, hashes, verified = range(1, len(spans) + 1), dict[int, Hashes](), set[bool]()
 
-        verified: set[bool] = set()
+        async def hash_part(number: int) -> Hashes:
+            if number not in hashes:
+                hashes[number] = await self._hash_source(wanted, spans[number - 1], with_crc32=with_crc32)
+            return hashes[number]
+
+        async def hash_all() -> list[Hashes]:
+            await self._create_request_window().run(numbers, hash_part)
+            return [hashes[number] for number in numbers]
 
         async def copy_part(number: int) -> None:
-            span = spans[number - 1]
-            async with self._open_source(wanted, span) as reader:
+            async with self._open_source(wanted, spans[number - 1]) as reader:
                 verified.add(reader.verifies)
                 if number not in parts:
-                    body = MeteredBody(reader, self._passing, lambda: self._compute_md5(wanted, span, counted=False))
+                    crc32 = hashes[number].crc32 if with_crc32 else ""
+                    body = MeteredBody(reader, self._passing, lambda: hash_part(number), crc32)
                     parts[number] = await self._target.put_part(wanted.key, upload, number, body)
 
-        numbers = range(1, len(spans) + 1)
+        is_marked = self._marking is Marking.FULL
+        ahead = await hash_all() if with_crc32 or (is_marked and not keeps_etag) else []
+        upload, parts = await self._resume_or_begin_upload(wanted, part_bytes, ahead)
         await self._create_request_window().run([number for number in numbers if number not in parts] or [1], copy_part)
-        uploaded = [parts[number] for number in numbers]
-        if not all(verified):  # the source is another server, so the target is this cluster, whose ETags are MD5s
-            if not keeps_etag:
-                await self._verify_parts(wanted, spans, uploaded)
-            elif composite_etag([part.etag for part in uploaded]) != wanted.etag:
+        # Without `verified`, the source is another server. So the target is this cluster, whose ETags are MD5s.
+        etags = [parts[number].etag for number in numbers]
+        if keeps_etag and not ahead and composite_etag(etags) != wanted.etag:
+            if not all(verified) or (is_marked and composite_etag([h.md5 for h in await hash_all()]) != wanted.etag):
                 await self._abort(wanted.key, upload)
                 return False
-        etag = await self._target.complete_upload(wanted.key, upload, uploaded, precondition=precondition)
-        del self._uploads[self._get_upload_name(wanted.key)]
-        if self._needs_tags and not self._version:
-            await self._ensure_tags(wanted.key, etag)
+        elif not (keeps_etag or all(verified)) and etags != [part.md5 for part in await hash_all()]:
+            await self._abort(wanted.key, upload)
+            raise Corrupt("transfer.read_twice", f"two reads of {wanted.key!r} returned different data")
+        for number in numbers if with_crc32 else ():
+            checksum = Checksum(kind=ChecksumKind.CRC32, value=hashes[number].crc32)
+            parts[number] = replace(parts[number], checksum=checksum)
+        await self._complete(wanted.key, upload, [parts[number] for number in numbers], there)
         return True
+
+    async def _complete(
+        self, key: str, upload: str, parts: Sequence[CompletedPart], there: RemoteObject | None
+    ) -> None:
+        if there is not None and self._marking is Marking.FULL:
+            await self._require_unedited(there)
+        etag = await self._target.complete_upload(key, upload, parts, precondition=_build_precondition(there))
+        del self._uploads[self._get_upload_name(key)]
+        if self._needs_tags and not self._version:
+            await self._ensure_tags(key, etag)
+
+    async def _require_unedited(self, judged: RemoteObject) -> None:
+        """Raises Conflict remote.changed if tags or headers were edited during an upload. No precondition sees that."""
+        if (current := await self._target.find(judged.key)) is None:
+            return
+        before, after = judged.headers, current.headers
+        if current.has_unread_tags or (judged.may_hide_tags and current.may_hide_tags):
+            after = replace(after, tags=before.tags)
+        elif current.may_hide_tags:
+            after = replace(after, tags=await confirm_tags(self._target, current, before.tags))
+        if compute_digests(before) != compute_digests(after):
+            raise Conflict("remote.changed", f"{judged.key!r} was modified concurrently in the target")
 
     async def _ensure_tags(self, key: str, etag: str) -> None:
         """Sets the tags of a completed upload if the server has ignored them, as Ceph 16 does."""
@@ -267,11 +322,19 @@ class Copier:
                 await self.copy_tags(copy, original.headers.tags)
 
     async def _resume_or_begin_upload(
-        self, wanted: RemoteObject, part_bytes: int
+        self, wanted: RemoteObject, part_bytes: int, hashes: Sequence[Hashes]
     ) -> tuple[str, dict[int, CompletedPart]]:
-        """Resumes or starts an upload. Returns its id and the parts already uploaded."""
+        """Resumes or starts an upload. Returns its id and the parts already uploaded.
+
+        `hashes` are those of all parts, or empty if the copy is to have the source's ETag.
+        """
+        known = [composite_etag([part.md5 for part in hashes]) if hashes else wanted.etag]
+        kind = ChecksumKind.CRC32 if hashes and hashes[0].crc32 else None
+        if kind is not None:
+            known.append(composite_checksum(kind, [part.crc32 for part in hashes]).value)
+        contents = " ".join(dict.fromkeys((wanted.etag, *known)))
         saved = self._uploads.get(self._get_upload_name(wanted.key))
-        if saved is not None and (saved.etag, saved.part_bytes) == (wanted.etag, part_bytes):
+        if saved is not None and (saved.etag, saved.part_bytes) == (contents, part_bytes):
             try:
                 return saved.upload, {p.number: p for p in await self._target.parts(wanted.key, saved.upload)}
             except NotFound:
@@ -284,9 +347,10 @@ class Copier:
         if self._needs_tags:  # no GET of the whole object will mention them
             tags = await confirm_tags(self._source, replace(info, may_hide_tags=True), {})
             info = replace(info, headers=replace(info.headers, tags=tags))
-        upload = await self._target.begin_upload(wanted.key, headers=await self._build_headers(info, wanted))
+        headers = await self._build_headers(info, wanted, Fingerprint.of(*known, part_bytes=part_bytes))
+        upload = await self._target.begin_upload(wanted.key, headers=headers, checksum_kind=kind)
         self._uploads[self._get_upload_name(wanted.key)] = OpenUpload(
-            key=wanted.key, etag=wanted.etag, upload=upload, part_bytes=part_bytes, version=self._version
+            key=wanted.key, etag=contents, upload=upload, part_bytes=part_bytes, version=self._version
         )
         return upload, {}
 
@@ -294,18 +358,6 @@ class Copier:
         await self._target.abort_upload(key, upload)
         _ = self._uploads.pop(self._get_upload_name(key), None)
 
-    async def _verify_parts(
-        self, wanted: RemoteObject, spans: Sequence[ByteRange], parts: Sequence[CompletedPart]
-    ) -> None:
-        """Reads the source again. Aborts the upload and raises Corrupt if a part differs."""
 
-        async def verify_part(pair: tuple[ByteRange, CompletedPart]) -> None:
-            span, part = pair
-            if (await self._compute_md5(wanted, span, counted=True)).hex() != part.etag:
-                raise Corrupt("transfer.read_twice", f"two reads of {wanted.key!r} returned different data")
-
-        try:
-            await self._create_request_window().run(zip(spans, parts, strict=True), verify_part)
-        except Corrupt:
-            await self._abort(wanted.key, self._uploads[self._get_upload_name(wanted.key)].upload)
-            raise
+def _build_precondition(there: RemoteObject | None) -> Precondition:
+    return Precondition(if_none_match=("*",)) if there is None else Precondition(if_match=(there.etag,))

@@ -18,6 +18,7 @@ from dwd.meta.jobs.core.retries import is_outage
 from dwd.objects.s3client.core.object_facts import MTIME_HEADER
 from dwd.objects.s3client.core.paging import LoopGuard
 from dwd.objects.s3client.ports import HeaderHandling, RemoteBucket, RemoteObject
+from dwd.objects.transfer.contents import Passing, ignore_bytes, is_rewritten
 from dwd.objects.transfer.core.comparison import (
     MODIFIED,
     Scrutiny,
@@ -39,6 +40,7 @@ from dwd.objects.transfer.core.marks import (
 )
 from dwd.objects.transfer.core.target_history import TargetHistory
 from dwd.objects.transfer.lookup import ASKED_AT_ONCE, confirm_tags, find_counterparts, read_first_page
+from dwd.objects.values import SOURCE_ETAG
 from dwd.runtime.concurrency import for_each_concurrent
 
 PAGE_DIFFERENCES_MAX = 2_000
@@ -119,7 +121,7 @@ class ObjectComparison:
     """Compares the current objects of two buckets. With a mirror's `history`, it also recognizes foreign writes.
 
     With `adopts`, a foreign write that equals its source counts as different, so that the mirror copies it with a mark.
-    Otherwise the source's next change would be held back.
+    Otherwise the source's next change would be held back. `passing` is told of the contents that it must read.
     """
 
     def __init__(
@@ -135,11 +137,12 @@ class ObjectComparison:
         compares_tags: bool = True,
         needs_encryption: bool = False,
         adopts: bool = False,
+        passing: Passing = ignore_bytes,
     ) -> None:
         self._source, self._target, self._prefix = source, target, prefix
         self._replaces_newer, self._deletes, self._history = replaces_newer, deletes, history
         self._scrutinize, self._compares_tags, self._adopts = scrutinize, compares_tags, adopts
-        self._needs_encryption = needs_encryption
+        self._needs_encryption, self._passing = needs_encryption, passing
         self.reads_target = deletes
         """Whether `compare_page` also lists the keys that only the target has."""
 
@@ -210,6 +213,10 @@ class ObjectComparison:
         if target.etag == listed.etag:  # only listings have milliseconds
             target = replace(target, modified_unix_ms=listed.modified_unix_ms)
         history = self._history if self._history and self._history.needs_lookup(target) else None
+        do_contents_matter = history or (self._history and source and compare_head(source, target) is SyncAction.SAME)
+        if do_contents_matter and await is_rewritten(self._target, target, self._passing):
+            user = {name: value for name, value in target.headers.user.items() if name != SOURCE_ETAG}
+            target = replace(target, headers=replace(target.headers, user=user))  # it is no copy of that source
         mismatch, foreign = replace(suspected, target=target), history.judge_write(source, target) if history else None
         if source is None:
             return replace(mismatch, kind=foreign or await self._judge_edits(None, target) or mismatch.kind)
@@ -246,6 +253,8 @@ class ObjectComparison:
         edits = find_changed_fields(written, copy.headers, HeaderHandling())
         if edits - {TAGS}:
             edits = find_changed_fields(written, copy.headers, await self._target.probe_headers(copy.key))
+        if copy.has_unread_tags and written.get(TAGS) == "" and read_digests(copy):
+            return edits | {TAGS}
         return edits if TAGS not in edits or await self._can_judge_tags(copy) else edits - {TAGS}
 
     async def _can_judge_tags(self, copy: RemoteObject) -> bool:

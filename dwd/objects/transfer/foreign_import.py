@@ -13,6 +13,7 @@ from dwd.base.errors import InvalidArgument
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.objects.s3client.ports import RemoteBucket, RemoteObject
 from dwd.objects.transfer.bucket_pair import BucketPair, read_flag
+from dwd.objects.transfer.contents import Passing, ignore_bytes
 from dwd.objects.transfer.core.comparison import SyncAction, compare_head
 from dwd.objects.transfer.core.differences import FOREIGN, DifferenceKind
 from dwd.objects.transfer.core.marks import Marking, read_mark
@@ -41,11 +42,11 @@ async def require_history(records: MirrorRecords | None, pair: BucketPair) -> Ta
 
 
 def compare_with_mirror(
-    local: RemoteBucket, remote: RemoteBucket, history: TargetHistory, prefix: str
+    local: RemoteBucket, remote: RemoteBucket, history: TargetHistory, prefix: str, passing: Passing = ignore_bytes
 ) -> ObjectComparison:
     """Compares the two buckets as their outward mirror does."""
     compares_tags = not read_flag(history.arguments, "no_tags")
-    return ObjectComparison(local, remote, prefix=prefix, history=history, compares_tags=compares_tags)
+    return ObjectComparison(local, remote, prefix=prefix, history=history, compares_tags=compares_tags, passing=passing)
 
 
 class ForeignWriteSweep(Sweep):
@@ -67,7 +68,7 @@ class ForeignWriteSweep(Sweep):
     ) -> None:
         tally, marking = decode(job.cursor), Marking.WITHOUT_DIGESTS
         super().__init__(job, *sides, tally, prefix=prefix, replaces_newer=replaces_newer, rate=rate, marking=marking)
-        self._comparison = compare_with_mirror(sides[1], sides[0], history, prefix)
+        self._comparison = compare_with_mirror(sides[1], sides[0], history, prefix, self._count_and_throttle)
         self._history = history
         self._planned: list[Mismatch] = []
 

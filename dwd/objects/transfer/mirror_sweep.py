@@ -247,6 +247,7 @@ class MirrorSweep(Sweep):
             compares_tags=self._spec.tags,
             needs_encryption=self._spec.encryption,
             adopts=True,
+            passing=self._count_and_throttle,
         )
 
     async def _announce_copies(self, due: Sequence[Mismatch]) -> None:

@@ -18,7 +18,16 @@ from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.ports import ObjectReader, Objects
 from dwd.objects.s3client.ports import NO_CONDITION, NO_HEADERS, HeaderHandling, RemoteObject, Undeleted
 from dwd.objects.upload_port import Body
-from dwd.objects.values import Caller, Checksum, CompletedPart, ListRequest, ObjectHeaders, ObjectInfo, Precondition
+from dwd.objects.values import (
+    Caller,
+    Checksum,
+    ChecksumKind,
+    CompletedPart,
+    ListRequest,
+    ObjectHeaders,
+    ObjectInfo,
+    Precondition,
+)
 from dwd.runtime.concurrency import for_each_concurrent
 from dwd.runtime.files import Buffer
 
@@ -114,10 +123,16 @@ class OwnBucket:
         return None if info is None else to_remote_object(info)
 
     async def first_part_bytes(self, key: str, *, etag: str) -> int:
+        deadline = self._new_deadline()
         with _translate_errors():
-            opened = await self._objects.open(TRANSFER, self.name, key, part_number=1, deadline=self._new_deadline())
+            opened = await self._objects.open(TRANSFER, self.name, key, part_number=1, deadline=deadline)
         _require_etag(opened.info, etag)
-        return opened.range.end - opened.range.start if opened.info.part_count else 0
+        size, count = opened.range.end - opened.range.start, opened.info.part_count
+        if count > 2:  # a copy in equal parts would otherwise be uploaded in vain
+            with _translate_errors():
+                last = await self._objects.open(TRANSFER, self.name, key, part_number=count, deadline=deadline)
+            return size if last.range.start == size * (count - 1) else 0
+        return size if count else 0
 
     async def open(self, key: str, *, etag: str = "", wanted: ByteRange | None = None) -> OwnReader:
         byte_range = None if wanted is None else RangeRequest(first=wanted.start, last=wanted.end - 1)
@@ -157,6 +172,10 @@ class OwnBucket:
         del key
         return True
 
+    async def needs_checksums(self, key: str) -> bool:
+        del key
+        return False
+
     async def probe_headers(self, key: str) -> HeaderHandling:
         del key
         return HeaderHandling()
@@ -194,12 +213,14 @@ class OwnBucket:
         await for_each_concurrent(objects, delete_one, at_once=min(len(objects), DELETIONS_AT_ONCE))
         return tuple(undeleted)
 
-    async def begin_upload(self, key: str, *, headers: ObjectHeaders = NO_HEADERS) -> str:
+    async def begin_upload(
+        self, key: str, *, headers: ObjectHeaders = NO_HEADERS, checksum_kind: ChecksumKind | None = None
+    ) -> str:
         with _translate_errors():
             headers, encryption = await self._prepare_write(headers)
-            target = TRANSFER, self.name, key
+            target, deadline = (TRANSFER, self.name, key), self._new_deadline()
             upload = await self._objects.create_upload(
-                *target, headers=headers, checksum_kind=None, encryption=encryption, deadline=self._new_deadline()
+                *target, headers=headers, checksum_kind=checksum_kind, encryption=encryption, deadline=deadline
             )
         return upload.upload_id
 
@@ -261,6 +282,7 @@ def to_remote_object(info: ObjectInfo) -> RemoteObject:
         modified_unix_ms=info.modified_unix_ms,
         headers=info.headers,
         checksum=full_checksum,
+        stored_checksum=info.checksum.value if info.checksum else "",
         is_encrypted=info.encryption.mode is not EncryptionMode.NONE,
         tag_history=info.tag_history,
     )

@@ -18,8 +18,8 @@ from dwd.objects.s3client.core.features import Feature, Features
 from dwd.objects.s3client.probe import HeaderProbes
 
 SAVE_SECONDS = 10.0
-_FORM = "v3"
-"""Marks the results of a probe that tests tags, digests and default encryption. Older results are probed again."""
+_FORM = "v4"
+"""Marks the results of a probe that tests tags, digests, encryption and checksums. Older ones are probed again."""
 
 
 class StoredFeatures:

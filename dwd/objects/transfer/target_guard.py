@@ -38,7 +38,7 @@ from dwd.objects.transfer.reservations import (
 )
 from dwd.objects.transfer.same_bucket import PROBE_SECONDS, Opener
 from dwd.objects.upload_port import Body
-from dwd.objects.values import CompletedPart, ObjectHeaders, Precondition
+from dwd.objects.values import ChecksumKind, CompletedPart, ObjectHeaders, Precondition
 
 _FAILURES_MAX = 3
 """After this many failed lookups in a row, a source counts as down. The client has retried each of them."""
@@ -170,9 +170,11 @@ class _GuardedTarget(PrefixView):
         await self._require_own(key)
         return await super().put(key, body, headers=headers, precondition=precondition)
 
-    async def begin_upload(self, key: str, *, headers: ObjectHeaders = NO_HEADERS) -> str:
+    async def begin_upload(
+        self, key: str, *, headers: ObjectHeaders = NO_HEADERS, checksum_kind: ChecksumKind | None = None
+    ) -> str:
         await self._require_own(key)
-        return await super().begin_upload(key, headers=headers)
+        return await super().begin_upload(key, headers=headers, checksum_kind=checksum_kind)
 
     async def complete_upload(
         self, key: str, upload: str, parts: Sequence[CompletedPart], *, precondition: Precondition = NO_CONDITION

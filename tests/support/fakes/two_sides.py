@@ -24,8 +24,8 @@ from tests.support.fakes.memory_objects import MemoryObjects
 
 class Odd(OwnBucket):
     """A bucket that may misbehave. `failures`: what opening a key raises, as long as the list lasts; `opaque`: its
-    etags are no digests, as of objects with a key of their own; `reads`: which keys were opened; `told`: what happens
-    whenever one is.
+    etags are no digests, as of objects with a key of their own; `returns_checksums`: it shows their checksums all the
+    same; `reads`: which keys were opened; `told`: what happens whenever one is.
 
     Source: AWS S3 API Reference, Object, for ETags that are no digests. The failures are made up.
     """
@@ -33,7 +33,7 @@ class Odd(OwnBucket):
     def __init__(self, objects: MemoryObjects, clock: Clock, name: str) -> None:
         super().__init__(objects, clock, name)
         self.failures: dict[str, list[DwError]] = {}
-        self.opaque = False
+        self.opaque = self.returns_checksums = False
         self.reads: list[str] = []
         self.told: Callable[[str], None] = lambda _key: None
 
@@ -59,12 +59,35 @@ class Odd(OwnBucket):
             return Unspoken(await super().open(key, wanted=wanted), self._shown)
         return await super().open(key, etag=etag, wanted=wanted)
 
+    async def put(self, key, body, *, headers=NO_HEADERS, precondition=NO_CONDITION) -> str:
+        return await super().put(key, body, headers=headers, precondition=await self._translate(key, precondition))
+
+    async def complete_upload(self, key, upload, parts, *, precondition=NO_CONDITION) -> str:
+        return await super().complete_upload(key, upload, parts, precondition=await self._translate(key, precondition))
+
+    async def delete(self, objects):
+        return await super().delete(
+            [replace(one, etag=await self._find_true_etag(one.key, one.etag)) for one in objects]
+        )
+
+    async def _translate(self, key: str, condition: Precondition) -> Precondition:
+        etags = [await self._find_true_etag(key, etag) for etag in condition.if_match or ()]
+        return replace(condition, if_match=tuple(etags)) if etags else condition
+
+    async def _find_true_etag(self, key: str, shown: str) -> str:
+        found = await super().find(key) if self.opaque else None
+        return found.etag if found and self._shown(found).etag == shown else shown
+
+    async def needs_checksums(self, key: str) -> bool:
+        return self.opaque and self.returns_checksums
+
     def _shown(self, one: RemoteObject) -> RemoteObject:
         one = replace(one, tag_history=None)
         if not self.opaque:
             return one
         etag = hashlib.md5(one.etag.encode(), usedforsecurity=False).hexdigest()
-        return replace(one, etag=etag, etag_is_digest=False, checksum=None)
+        shown = one.stored_checksum if self.returns_checksums else ""
+        return replace(one, etag=etag, etag_is_digest=False, checksum=None, stored_checksum=shown)
 
 
 class Unspoken:

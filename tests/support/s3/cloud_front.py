@@ -29,6 +29,7 @@ class Front(ThreadingHTTPServer):
         self.is_down, self.requests = False, 0
         self.copies = 0
         """How many copies within the server have succeeded."""
+        self.downloads = 0
         self._numbers = itertools.count(1)
 
     def handle_error(self, *_arguments) -> None:
@@ -66,6 +67,8 @@ class _Handler(BaseHTTPRequestHandler):
                 status, headers, data = answer.status, answer.getheaders(), answer.read()
             if "x-amz-copy-source" in self.headers and status == 200:
                 self.server.copies += 1
+            if self.command == "GET" and not query and status in {200, 206}:
+                self.server.downloads += 1
         if self.server.cloud == "b2" and all(name.lower() != "cache-control" for name, _ in headers):
             headers.append(("Cache-Control", "max-age=600"))  # the bucket's default
         self.send_response_only(status)

@@ -258,10 +258,12 @@ def read_expiring_prefixes(data: bytes) -> Work[tuple[str, ...]]:
 
 def encode_completion(parts: Iterable[CompletedPart]) -> bytes:
     """Builds the body of a CompleteMultipartUpload request."""
-    rows = (
-        f"<Part>{element('PartNumber', part.number)}{element('ETag', quote_etag(part.etag))}</Part>" for part in parts
-    )
-    return document("CompleteMultipartUpload", *rows)
+    return document("CompleteMultipartUpload", *map(_encode_part, parts))
+
+
+def _encode_part(part: CompletedPart) -> str:
+    checksum = element(f"Checksum{part.checksum.kind.value}", part.checksum.value) if part.checksum else ""
+    return f"<Part>{element('PartNumber', part.number)}{element('ETag', quote_etag(part.etag))}{checksum}</Part>"
 
 
 def encode_deletion(objects: Sequence[RemoteObject]) -> bytes:

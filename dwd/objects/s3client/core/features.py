@@ -24,10 +24,12 @@ class Feature(StrEnum):
     """The server encrypts an upload only on request. A request would override a bucket's default, such as SSE-KMS."""
     ENCRYPTED = "encrypted"
     """The server encrypts every upload without a request."""
+    KMS_CHECKSUM = "kms-checksum"
+    """The server encrypts with SSE-KMS, so its ETags are no digests. It returns the CRC32 of an upload that has one."""
 
 
 Features = frozenset[Feature]
-ASSUMED: Features = frozenset(Feature) - {Feature.CONTENT_MD5, Feature.SSE_S3, Feature.ENCRYPTED}
+ASSUMED: Features = frozenset(Feature) - {Feature.CONTENT_MD5, Feature.SSE_S3, Feature.ENCRYPTED, Feature.KMS_CHECKSUM}
 """The features assumed for a server that was not probed. Each counts as supported until the server rejects it."""
 PROBE_NAME = ".dwd-probe-"
 EXTENSION = re.compile(r"\.[0-9A-Za-z+-]{1,24}\Z")

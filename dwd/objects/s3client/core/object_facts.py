@@ -24,6 +24,7 @@ from dwd.objects.values import Checksum, ObjectHeaders
 ENCRYPTION, SSE_S3 = "x-amz-server-side-encryption", "AES256"
 NO_TYPE = "application/octet-stream"
 MTIME_HEADER = "x-amz-meta-mtime"
+WITH_CHECKSUM: Mapping[str, str] = {"x-amz-checksum-mode": "ENABLED"}
 UNVERSIONED = frozenset({"", "null"})
 """The version IDs of objects that were written without versioning."""
 SYSTEM_HEADERS = (
@@ -66,6 +67,7 @@ def parse_remote_object(key: str, headers: Mapping[str, str]) -> RemoteObject:
             lock=_parse_lock(headers),
         ),
         checksum=_parse_checksum(headers),
+        stored_checksum=next((headers[name] for name in KIND_OF_HEADER if name in headers), ""),
         etag_is_digest=is_md5_etag(etag) and not uses_sse_c_or_kms(headers),
         is_encrypted=ENCRYPTION in headers,
         has_version_id=has_version_id(headers),

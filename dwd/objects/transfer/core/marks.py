@@ -2,10 +2,11 @@
 
 The mark is the user metadata MARK:
 
-    [time of the source object]-[checksum of its key, size and ETag]-[digest].[digest]...
+    [time of the source object]-[checksum of its key, size and ETag]-[digest].[digest]...-[fingerprint]
 
 The digests describe what the copy was written with, in the order of FIELDS. That of an absent field is empty. They show
-an edit even when the source object is gone. Release 1.5 accepts only a mark without them.
+an edit even when the source object is gone. The `Fingerprint` does the same for the contents. Release 1.5 accepts only
+a mark without these two.
 
 Invariant: a mirror changes nothing in a remote copy without writing its mark anew, not even its tags.
 """
@@ -19,12 +20,14 @@ from contextlib import suppress
 from dataclasses import replace
 from enum import Enum, auto
 
+from dwd.base.frozen import frozen
 from dwd.base.numbers import parse_number
 from dwd.objects.s3client.core.object_facts import MTIME_HEADER, NO_TYPE, SYSTEM_HEADERS
 from dwd.objects.s3client.ports import HeaderHandling, RemoteObject
 from dwd.objects.s3protocol.dates import http_date, parse_http_date
 from dwd.objects.s3protocol.encoded_words import decode_header_text
 from dwd.objects.transfer.core.comparison import MARK, MODIFIED, add_user_metadata, read_source_etag
+from dwd.objects.transfer.core.part_sizes import PARTS_MAX
 from dwd.objects.values import SOURCE_ETAG, ObjectHeaders
 
 TAGS, _USER, _TYPE, _EXPIRES = "tags", "user", "content-type", "expires"
@@ -41,7 +44,26 @@ class Marking(Enum):
     FULL = auto()
 
 
-def add_mark(headers: ObjectHeaders, source: RemoteObject, marking: Marking) -> ObjectHeaders:
+@frozen
+class Fingerprint:
+    """Identifies the contents of a copy, by digests of the ETags and checksums that only those contents have.
+
+    One of them is the ETag that S3 computes from MD5s, with parts of `part_bytes`, or without parts if that is 0. So
+    the contents can be checked by reading them, whatever the server reports.
+    """
+
+    part_bytes: int
+    digests: tuple[str, ...]
+
+    @classmethod
+    def of(cls, *values: str, part_bytes: int = 0) -> Fingerprint:
+        return cls(part_bytes=part_bytes, digests=tuple(dict.fromkeys(map(_digest_value, filter(None, values)))))
+
+    def matches(self, *values: str) -> bool:
+        return any(_digest_value(value) in self.digests for value in values if value)
+
+
+def add_mark(headers: ObjectHeaders, source: RemoteObject, marking: Marking, fingerprint: Fingerprint) -> ObjectHeaders:
     """Returns the headers of a copy with as much of the mark as the metadata has room for."""
     if marking is Marking.NONE:
         return headers
@@ -49,13 +71,14 @@ def add_mark(headers: ObjectHeaders, source: RemoteObject, marking: Marking) -> 
     user = add_user_metadata({name: value for name, value in headers.user.items() if name != MARK}, {MARK: mark})
     if marking is Marking.FULL:
         digests = compute_digests(headers)
-        user = add_user_metadata(user, {MARK: f"{mark}-{'.'.join(digests[name] for name in FIELDS)}"})
+        contents = ".".join((str(fingerprint.part_bytes), *fingerprint.digests))
+        user = add_user_metadata(user, {MARK: f"{mark}-{'.'.join(digests[name] for name in FIELDS)}-{contents}"})
     return replace(headers, user=user)
 
 
 def read_mark(target: RemoteObject) -> int | None:
     """Returns the source time in the mark of a HEAD response, or None unless the object is a mirror's intact copy."""
-    copied_ms, checksum, _ = _split_mark(target)
+    copied_ms, checksum, *_ = _split_mark(target)
     etag = read_source_etag(target)
     return parse_number(copied_ms) if etag and checksum == _compute_checksum(target, etag) else None
 
@@ -64,6 +87,14 @@ def read_digests(copy: RemoteObject) -> Digests:
     """Returns the digests in the mark of a HEAD response, by field. The result is empty if there are none."""
     digests = _split_mark(copy)[2].split(".")
     return dict(zip(FIELDS, digests, strict=True)) if len(digests) == len(FIELDS) else {}
+
+
+def read_fingerprint(copy: RemoteObject) -> Fingerprint | None:
+    """Returns the fingerprint in the mark of a HEAD response, or None if there is no valid one."""
+    number, *digests = _split_mark(copy)[3].split(".")
+    if (part_bytes := parse_number(number)) is None or (part_bytes and copy.size > part_bytes * PARTS_MAX):
+        return None
+    return Fingerprint(part_bytes=part_bytes, digests=tuple(digests))
 
 
 def compute_digests(headers: ObjectHeaders) -> Digests:
@@ -98,10 +129,14 @@ def undo_server_defaults(copy: ObjectHeaders, source: ObjectHeaders, handling: H
     return replace(copy, system=system, content_type=NO_TYPE if is_guessed else copy.content_type)
 
 
-def _split_mark(copy: RemoteObject) -> tuple[str, str, str]:
-    copied_ms, _, rest = copy.headers.user.get(MARK, "").partition("-")
-    checksum, _, digests = rest.partition("-")
-    return copied_ms, checksum, digests
+def _split_mark(copy: RemoteObject) -> list[str]:
+    """Returns at least the four sections of a mark. Missing ones are empty."""
+    return [*copy.headers.user.get(MARK, "").split("-"), "", "", ""]
+
+
+def _digest_value(value: str) -> str:
+    """Returns the digest of an ETag or a checksum without its number of parts, which some servers omit."""
+    return f"{zlib.crc32(value.partition('-')[0].encode('utf-8', 'surrogatepass')):08x}"
 
 
 def _digest_standard(name: str, value: str) -> str:

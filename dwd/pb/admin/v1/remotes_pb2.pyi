@@ -109,8 +109,8 @@ class RemoteInfo(_message.Message):
     """True if the remote's features were probed. This happens when a mirror, storage class or backup first writes to it."""
     @_builtins.property
     def supports(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Any of "content-md5", "encrypted", "if-match", "if-match-unquoted", "if-none-match", "object-lock", "sse-s3" and
-        "tags".
+        """Any of "content-md5", "encrypted", "if-match", "if-match-unquoted", "if-none-match", "kms-checksum",
+        "object-lock", "sse-s3" and "tags".
         """
 
     def __init__(

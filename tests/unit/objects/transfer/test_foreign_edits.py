@@ -13,7 +13,7 @@ from dwd.objects.s3client.ports import HeaderHandling
 from dwd.objects.values import ObjectHeaders
 from tests.support.fakes.gateway import ALICE
 from tests.support.fakes.mirror_site import MirrorSite
-from tests.support.fakes.two_sides import fill, held
+from tests.support.fakes.two_sides import fill, held, put_in_parts
 
 RED, CLEAN = {"team": "red"}, {"scan": "clean"}
 HEADERS = ObjectHeaders(
@@ -286,6 +286,34 @@ async def test_tags_that_cannot_be_read_are_not_taken_for_removed(monkeypatch) -
     monkeypatch.setattr(site.target, "read_tags", AsyncMock(side_effect=PermissionDenied("remote.denied", "no")))
     await site.follow(lambda: change_source(site, "write"))
     assert (site.status().health, (await held(site.target))["a"]) == ("in sync", b"longer")
+
+
+async def test_tags_that_are_counted_but_cannot_be_read_are_an_edit_of_an_untagged_copy(monkeypatch) -> None:
+    site = await start()
+    await site.follow(lambda: change_source(site, "write"))
+    await edit_tags(site, site.target, CLEAN)
+    show = site.target._shown
+
+    def count_tags(entry):
+        return replace(show(entry), headers=replace(entry.headers, tags={}), has_unread_tags=bool(entry.headers.tags))
+
+    monkeypatch.setattr(site.target, "_shown", count_tags)
+    await site.follow(lambda: change_source(site, "delete"))
+    assert await site.differences() == {"a": "created_there"}
+
+
+@pytest.mark.parametrize("edit", ["tags", "no tags", "new metadata"])
+async def test_edit_during_a_multipart_upload_is_held_back(monkeypatch, edit) -> None:
+    site = await start()
+    put_part = site.target.put_part
+
+    async def put_part_slowly(*arguments):
+        await EDITS[edit](site)
+        return await put_part(*arguments)
+
+    monkeypatch.setattr(site.target, "put_part", put_part_slowly)
+    await site.follow(lambda: put_in_parts(site.source, "a", [b"in one part"]), rest)
+    assert ((await held(site.target))["a"], await site.differences()) == (b"ours", {"a": "changed_both"})
 
 
 async def test_mirror_without_tags_keeps_those_of_others() -> None:
