@@ -4,7 +4,7 @@
 
 `follow` gives two clusters the same million objects, as rows without data. It measures how long a change takes to
 arrive, the requests of an idle mirror, and the memory beside a small bucket's. The first check reads the headers of
-every copy. The idle requests are counted after it, so a million objects take about half an hour.
+every copy. The idle requests are counted after it, so a million objects take about twenty minutes.
 
 `small` and `large` copy a bucket to MinIO with a mirror, `mc mirror` and `rclone copy`, which take turns. The mirror's
 time includes dwctl's start and plan. `minio`, `mc` and `rclone` must be on PATH.
@@ -155,7 +155,7 @@ def time_copy(tool: str, cluster: Cluster, minio: SingleMinIO, bucket: str, copy
         _ = subprocess.run(command, env=environment, check=True, timeout=900)
     else:
         started = dwctl(cluster.folder, "bucket", "mirror", bucket, f"s3://{copy}", "--remote=far", "--yes")
-        _ = wait_until(lambda: there.list_objects_v2(Bucket=copy, Prefix=keys[-1])["KeyCount"], 0.1)
+        _ = wait_until(lambda: has_key(there, copy, keys[-1]), 0.1)
         _ = wait_until(lambda: set(list_keys(there, copy, after=keys[-len(tail) - 1])) >= tail, 0.05)
         seconds = time.monotonic() - began
         if not set(list_keys(there, copy)) >= set(keys):  # an earlier copy was slower than all that followed it
@@ -164,6 +164,14 @@ def time_copy(tool: str, cluster: Cluster, minio: SingleMinIO, bucket: str, copy
         _ = dwctl(cluster.folder, "job", "cancel", started["job"], "--yes")
         return seconds
     return time.monotonic() - began
+
+
+def has_key(s3: Any, bucket: str, key: str) -> bool:
+    """Looks a key up. For a listing, MinIO would read the whole directory, and slow the copy that is being timed."""
+    try:
+        return bool(s3.head_object(Bucket=bucket, Key=key))
+    except s3.exceptions.ClientError:
+        return False
 
 
 def list_keys(s3: Any, bucket: str, after: str = "") -> list[str]:

@@ -47,7 +47,7 @@ from dwd.objects.s3client.executor import RequestExecutor
 from dwd.objects.s3client.ports import NO_CONDITION, NO_HEADERS, HeaderHandling, RemoteObject, Undeleted
 from dwd.objects.s3client.probe import FeatureStore, probe
 from dwd.objects.s3client.reader import HttpReader
-from dwd.objects.s3client.server import Server, lowercase_headers
+from dwd.objects.s3client.server import PIECE_BYTES, Server, lowercase_headers
 from dwd.objects.s3client.upload_body import SentBody
 from dwd.objects.s3protocol.checksums import HEADER_OF
 from dwd.objects.s3protocol.dates import parse_http_date, parse_iso_date
@@ -61,6 +61,8 @@ DATE_SECONDS = 1.0
 _FOLDER_CHARACTERS_MAX = 240
 """The longest key prefix for the object that tests a server's features. The whole key must fit into 1,024 bytes."""
 _CLASS_NAME = re.compile(r"[A-Z][A-Z0-9_]{0,39}")
+_COUNT_TAGS = ("MinIO", "dwd")
+"""The servers whose HEAD responses always mention tags, so that an object without any takes no second request."""
 _ARCHIVES = frozenset({"GLACIER", "DEEP_ARCHIVE"})
 
 
@@ -171,7 +173,7 @@ class HttpBucket:
             response = await self._open_as_stored(request)
         response.close()
         headers = lowercase_headers(response.headers)
-        counts_tags = has_tags(headers) or headers.get("server", "").startswith("MinIO")
+        counts_tags = has_tags(headers) or headers.get("server", "").startswith(_COUNT_TAGS)
         info = replace(parse_remote_object(key, headers), may_hide_tags=not counts_tags)
         try:
             return await self._fetch_tags(info, headers)
@@ -500,9 +502,13 @@ class HttpBucket:
         if sent.crc32:
             headers[HEADER_OF[ChecksumKind.CRC32]] = sent.crc32
         try:
-            answer = await self.executor.send(replace(request, headers=headers), sent.chunks())
+            if sent.length <= PIECE_BYTES:  # it leaves with the headers, and needs no task or timer of its own
+                document = b"".join([chunk async for chunk in sent.chunks()])
+                answer = await self.executor.send(replace(request, headers=headers, document=document))
+            else:
+                answer = await self.executor.send(replace(request, headers=headers), sent.chunks())
         except DwError as error:
-            if sent.failure is not None:
+            if sent.failure is not None and sent.failure is not error:
                 raise sent.failure from error
             raise
         etag = answers.unquote_etag(answer.headers.get("etag", ""))

@@ -175,6 +175,9 @@ class RequestExecutor:
 
 async def _read_body(response: aiohttp.ClientResponse, bytes_max: int, seconds: float) -> bytes:
     """Reads a body until it ends or exceeds `bytes_max`. The timeout restarts after every PROGRESS_BYTES."""
+    if response.content.at_eof():  # most answers to writes are empty, and need no timers
+        response.close()
+        return b""
     body = bytearray()
     try:
         async with asyncio.timeout(seconds) as timeout:

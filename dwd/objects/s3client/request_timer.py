@@ -12,7 +12,7 @@ import socket
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from contextvars import ContextVar
-from typing import Any
+from typing import Any, override
 
 import aiohttp
 from aiohttp.connector import Connection
@@ -27,6 +27,8 @@ PROGRESS_BYTES = 4 * KIB
 Even with hundreds of connections sharing 1 Mbit/s, each connection transfers more.
 """
 CHECKS_PER_PHASE = 30
+QUEUE_PHASES = 60
+"""How many timeout periods a call waits for a free connection. Long transfers may occupy all connections."""
 
 
 class RequestTimer:
@@ -79,7 +81,16 @@ _CURRENT: ContextVar[RequestTimer] = ContextVar("request timer")
 
 
 class TimedConnector(aiohttp.TCPConnector):
-    """Passes each request's socket to its timer, because aiohttp's tracing does not expose the socket."""
+    """Passes each request's socket to its timer, and tells it of waits for a connection.
+
+    aiohttp's tracing does not expose the socket, and costs every request many calls.
+    """
+
+    @override
+    async def _wait_for_available_connection(self, *arguments: Any, **named: Any) -> None:
+        _CURRENT.get().restart(QUEUE_PHASES)
+        await super()._wait_for_available_connection(*arguments, **named)
+        _CURRENT.get().restart(1)
 
     async def connect(self, *arguments: Any, **named: Any) -> Connection:
         """Gets a connection, and has the current request's timer watch its socket for progress."""

@@ -10,7 +10,7 @@ import asyncio
 import socket
 import ssl
 from collections.abc import AsyncIterator, Callable, Mapping
-from types import SimpleNamespace, TracebackType
+from types import TracebackType
 from typing import Self
 
 import aiohttp
@@ -39,8 +39,6 @@ CONNECTIONS_MAX = 64
 CONNECT_SECONDS = 10.0
 SILENCE_SECONDS_MAX = 60.0
 """The stall timeout. Within it, the response headers must arrive, or PROGRESS_BYTES of a body must be transferred."""
-QUEUE_PHASES = 60
-"""How many timeout periods a call waits for a free connection. Long transfers may occupy all connections."""
 PIECE_BYTES = 64 * KIB
 HEADER_BYTES_MAX = 64 * KIB
 READ_BUFFER_BYTES = 256 * KIB
@@ -69,9 +67,6 @@ class Server:
         self.rng = rng
         self.phase_seconds = SILENCE_SECONDS_MAX
         self.throttle = AdaptiveThrottle(rng)
-        queue = aiohttp.TraceConfig()
-        queue.on_connection_queued_start.append(_on_queued)
-        queue.on_connection_queued_end.append(_on_dequeued)
         self._session = open_session(
             _Connector(
                 REACH,
@@ -80,7 +75,6 @@ class Server:
                 prepare_socket=_set_user_timeout,
                 fallback_schemes=("http", "https") if proxy_variables else (),
             ),
-            trace_configs=[queue],
             timeout=aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_SECONDS),
             skip_auto_headers=("Accept", "Accept-Encoding", "Content-Type"),
             headers={"User-Agent": f"dwd/{VERSION}", "Accept-Encoding": "identity"},
@@ -122,18 +116,9 @@ class Server:
                     headers=request.headers,
                     data=_stream_with_timeout(body, timer.restart) if body is not None else request.document or None,
                     allow_redirects=False,
-                    trace_request_ctx={"restart": timer.restart},
                 )
         except (aiohttp.ClientError, TimeoutError, OSError) as error:
             raise translate_connection_error(error) from error
-
-
-async def _on_queued(_session: aiohttp.ClientSession, context: SimpleNamespace, _event: object) -> None:
-    context.trace_request_ctx["restart"](QUEUE_PHASES)
-
-
-async def _on_dequeued(_session: aiohttp.ClientSession, context: SimpleNamespace, _event: object) -> None:
-    context.trace_request_ctx["restart"](1)
 
 
 async def _stream_with_timeout(

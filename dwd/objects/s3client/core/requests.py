@@ -48,7 +48,7 @@ class Request:
     headers: Mapping[str, str] = field(default_factory=dict)
     document: bytes = b""
     streams: bool = False
-    """Whether the body is streamed instead of taken from `document`. A streamed body is not signed."""
+    """Whether the body is an upload, which is not signed. It is streamed unless it is in `document`."""
     accepts_gzip: bool = False
     """Whether to send `Accept-Encoding: gzip`. That header is not signed, because proxies rewrite it."""
     slow: bool = False

@@ -114,7 +114,8 @@ async def test_long_document_is_read_when_the_link_is_slow(monkeypatch: pytest.M
         await skip(monkeypatch, 30)
         return pieces.pop()
 
-    assert len(await executor._read_body(Mock(content=Mock(readany=readany)), LONG, 60)) == 3 * PROGRESS_BYTES
+    content = Mock(readany=readany, at_eof=lambda: False)
+    assert len(await executor._read_body(Mock(content=content), LONG, 60)) == 3 * PROGRESS_BYTES
 
 
 async def test_call_waits_when_a_long_transfer_holds_the_connection(monkeypatch: pytest.MonkeyPatch) -> None:
