@@ -207,7 +207,10 @@ class Copier:
                 return False
             stored = reader.checksum()
             crc32 = await self._find_crc32(wanted, stored) if await self._needs_checksums(wanted.key) else ""
-            fingerprint = Fingerprint.of(wanted.etag, crc32 or (stored.value if stored else ""))
+            md5 = wanted.etag
+            if self._marking is Marking.FULL and wanted.size and not is_md5_etag(md5):
+                md5 = (await self._hash_source(wanted, None)).md5
+            fingerprint = Fingerprint.of(md5, crc32 or (stored.value if stored else ""))
             headers = await self._build_headers(replace(reader.info, etag=wanted.etag), wanted, fingerprint)
             body = MeteredBody(reader, self._passing, lambda: self._hash_source(wanted, None), crc32)
             _ = await self._target.put(wanted.key, body, headers=headers, precondition=_build_precondition(there))

@@ -10,6 +10,7 @@ import pytest
 
 from dwd.base.errors import PermissionDenied
 from dwd.base.units import DAY_SECONDS, MIB
+from dwd.objects.transfer import own_bucket
 from dwd.objects.transfer.core.marks import read_fingerprint
 from dwd.objects.transfer.core.part_sizes import PART_BYTES_MIN
 from tests.support.fakes.mirror_site import MirrorSite
@@ -109,6 +110,19 @@ async def test_copy_that_cannot_be_verified_is_kept_and_counts_as_failed() -> No
     site.target.failures["k"] = [PermissionDenied("remote.denied", "no")]
     await change_source(site, "delete")
     assert (site.status().health, await site.target.find("k") is None) == ("incomplete", False)
+
+
+async def test_copy_of_an_object_with_an_odd_etag_follows_its_source(monkeypatch) -> None:
+    convert = own_bucket.to_remote_object
+
+    def shorten_etag(info):
+        return replace(convert(info), etag=info.etag[:9]) if info.bucket == "dst" else convert(info)
+
+    monkeypatch.setattr(own_bucket, "to_remote_object", shorten_etag)
+    monkeypatch.setattr(own_bucket, "_require_etag", lambda *_: None)
+    site = await start("plain", "whole")
+    await change_source(site, "write")
+    assert (site.status().health, await site.differences()) == ("in sync", {})
 
 
 async def test_unequal_parts_are_uploaded_once(monkeypatch) -> None:
