@@ -12,7 +12,7 @@ from contextlib import suppress
 from functools import partial
 
 from dwd.base.clock import Clock, Rng
-from dwd.base.errors import AlreadyExists, Conflict
+from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument
 from dwd.base.ids import CONTROL_GROUP, ID_BITS, GroupId, ReplicaId
 from dwd.blocks.placement.settings import DEFAULT_PROFILE
 from dwd.meta.client import MetaClient
@@ -50,13 +50,15 @@ async def upgrade_group_versions(meta: MetaClient, bootstrap: Bootstrap, clock: 
     """
 
     async def set_version(group: GroupId, version: int) -> None:
-        with suppress(Conflict):  # it has overtaken the step before it, or an earlier run has set this version
+        with suppress(Conflict):  # this version is set, but may not be applied here yet
             await meta.set_version(group, version, deadline=clock.monotonic() + BOOTSTRAP_SECONDS, by=BY_FOUNDING)
 
     async def raise_version(group: GroupId) -> None:
-        # Steps that are proposed together share their syncs and commits. The second pass repeats any that were refused.
-        for at_once in (NEWEST, 1):
-            await _for_each(range(meta.version(group) + 1, NEWEST + 1), partial(set_version, group), at_once)
+        # Steps that are proposed together share their syncs and commits. One that overtakes another is refused.
+        with suppress(InvalidArgument):
+            await _for_each(range(meta.version(group) + 1, NEWEST + 1), partial(set_version, group), NEWEST)
+        for version in range(meta.version(group) + 1, NEWEST + 1):
+            await set_version(group, version)
 
     await _for_each(_list_initial_groups(bootstrap), raise_version)
 
