@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from operator import is_
 from types import SimpleNamespace
 
 import pytest
@@ -105,6 +106,27 @@ async def test_lists_of_buckets_follow_each_change(store):
     assert store.read_lists() == followed
     store.send(commands.FinishDeleteBucket(name="b", epoch=epoch))
     assert store.read_lists() == (("a",), {"rs-4-2": ("a", "c")}, [])
+
+
+async def test_cached_bucket_follows_its_own_changes_and_outlives_those_of_others(store):
+    def read(view, name):
+        return view.bucket(name), view.documents(name)
+
+    store.add_bucket("other")
+    kept, seen = read(store.view, "other"), read(store.view, "own")
+    for build in (
+        lambda: commands.CreateBucket(name="own", owner="ann", profile="auto"),
+        lambda: commands.SetBucketDocument(bucket="own", kind="cors", document=b"first"),
+        lambda: commands.SetBucketDocument(bucket="own", kind="cors", document=b"replaced"),
+        lambda: commands.SetBucketPolicy(name="own", profile="rs-4-2"),
+        lambda: commands.BeginDeleteBucket(name="own"),
+        lambda: commands.FinishDeleteBucket(name="own", epoch=store.view.bucket("own").epoch),
+    ):
+        store.send(build())
+        before, seen = seen, read(store.view, "own")
+        assert before != seen == read(ControlView(store.view._databases), "own")
+        assert all(map(is_, read(store.view, "other"), kept, strict=True))
+    assert seen == (None, {})
 
 
 async def test_new_bucket_costs_the_lists_the_same_however_many_exist(store):
