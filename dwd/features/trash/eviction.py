@@ -121,14 +121,20 @@ class Evictor:
                 self._outages[place.group] = (self._outages.get(place.group, (now, now))[0], now)
         return lost
 
-    def report_late_drops(self) -> Counter[Place]:
+    async def report_late_drops(self) -> Counter[Place]:
         """Reports the drops that committed without an answer, and returns the weight that they took off devices."""
         now, lost = self._clock.monotonic(), Counter[Place]()
         self._doubts = {place: doubt for place, doubt in self._doubts.items() if now < doubt.sent_at + DOUBT_SECONDS}
-        totals = self._survey.map_totals() if self._doubts else {}
+        totals, readable = self._survey.map_totals() if self._doubts else {}, set(self._survey.shards)
         for place, doubt in list(self._doubts.items()):
-            before, after = doubt.before, totals.get(place)
-            if place.group in self._survey.shards and (after is None or after.oldest > before.oldest):
+            if place.group not in readable:
+                continue
+            try:  # the survey also lacks a bucket that it has folded
+                before, after = doubt.before, totals.get(place) or await self._survey.read_total(place)
+            except DwError:
+                readable.remove(place.group)
+                continue
+            if after is None or after.oldest > before.oldest:
                 del self._doubts[place]
                 self._outages.pop(place.group, None)
                 lost[place] = doubt.block_weight

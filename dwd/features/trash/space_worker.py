@@ -86,7 +86,7 @@ class TrashSpaceWorker:
         await self._survey.refresh(
             remote_seconds=remote_seconds, seconds_per_page=QUERY_PAGE_MAX * self._get_seconds_per_bucket()
         )
-        self._follow_blocks(self.evictor.report_late_drops())
+        self._follow_blocks(await self.evictor.report_late_drops())
         devices = await self._measure_devices()
         unhelped = self._find_unhelped(devices)
         if unhelped:

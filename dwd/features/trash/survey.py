@@ -103,6 +103,7 @@ class Survey:
         self._meta, self._clock, self._with_parts = context.meta, context.clock, with_parts
         self._reading = asyncio.Semaphore(READS_AT_ONCE)
         self.shards: dict[GroupId, ShardSurvey] = {}
+        self._groups: tuple[GroupId, ...] = ()
         self.dropped_bytes = 0
         """A counter that estimates the bytes in blocks that have left the trash. New deletions do not hide them."""
 
@@ -185,6 +186,8 @@ class Survey:
         """
         groups, now = self._meta.shards(), self._clock.monotonic()
         self.shards = {group: self.shards[group] for group in groups if group in self.shards}
+        if groups != self._groups:  # old figures would count twice what a split has moved, or lack a merged shard's
+            self._groups, seconds_per_page = groups, 0.0
         unread: set[GroupId] = set()
 
         def is_current(group: GroupId) -> bool:
@@ -243,13 +246,18 @@ class Survey:
         if known is None or known.unnamed < QUERY_PAGE_MAX or place.bucket.startswith(FOLDED):
             await self.read_shard(group, linearizable=True)
             return
-        query = GetTrashTotals(bucket=place.bucket, after=format_position(place.bucket, place.created - 1))
-        totals = await self._meta.read_group(group, query, deadline=self._deadline())
+        left = await self.read_total(place)
         own = await self._meta.read_group(group, GetUsage(bucket=place.bucket), deadline=self._deadline())
         trash = [total for total in known.trash if (total.bucket, total.created) != place.bucket_id]
-        trash += [total for total in totals.buckets if total.created == place.created]
+        trash += [left] if left else []
         usage = [row for row in known.usage if row.bucket != place.bucket]
         self._store(group, replace(known, trash=tuple(trash), usage=(*usage, *own.buckets), is_collecting=True))
+
+    async def read_total(self, place: Place) -> TrashTotal | None:
+        """Reads what one bucket has in the shard now, even if it is folded."""
+        query = GetTrashTotals(bucket=place.bucket, after=format_position(place.bucket, place.created - 1))
+        totals = await self._meta.read_group(place.group, query, deadline=self._deadline())
+        return next((total for total in totals.buckets if total.created == place.created and total.entries), None)
 
     def _store(self, group: GroupId, shard: ShardSurvey) -> None:
         known = self.shards.get(group)
