@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import replace
 from typing import NamedTuple
@@ -111,6 +112,7 @@ class Trash:
         records = DeletedBuckets(self._meta, self._clock).records
         async for kept in records.each(command.bucket and f"{command.bucket}/{command.created or ''}"):
             await self.forget_if_empty(kept.value)
+            await asyncio.sleep(0)  # a read of the local replica does not yield
         return dropped
 
     async def forget_if_empty(self, bucket: DeletedBucket) -> None:
@@ -129,7 +131,8 @@ class Trash:
                 break
             page = await self._meta.read_group(group, query, deadline=self._deadline())
             for total in page.buckets:
-                sums[total.position] = add_totals(sums.get(total.position), total)
+                if total.position > query.after:  # release 1.5 answers with all totals of a name
+                    sums[total.position] = add_totals(sums.get(total.position), total)
             if page.more:
                 last = min(page.buckets[-1], last or page.buckets[-1], key=lambda total: total.position)
             elif not last and len(sums) >= QUERY_PAGE_MAX:

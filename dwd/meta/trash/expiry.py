@@ -46,14 +46,14 @@ class TrashExpiry:
         if not due or now < self._paused_until:
             return False
         self._buckets_read = 0
-        for group in due:
-            more = await self._expire_shard(group) or more
-        if self._meta.view.has_records(KIND):
-            try:
-                await self._forget_buckets(due)
-            except DwError:
-                self._idle.retain_only(())  # so that the next pass tries again
-                raise
+        try:
+            for group in due:
+                more = await self._expire_shard(group) or more
+            if self._meta.view.has_records(KIND):
+                self._buckets_read = max(self._buckets_read, await self._forget_buckets(due))
+        except DwError:
+            self._idle.retain_only(set(led).difference(due))  # so that the next pass forgets their buckets
+            raise
         if not more:
             self._paused_until = self._clock.monotonic() + PAUSE_SECONDS + PAUSE_SECONDS_PER_BUCKET * self._buckets_read
         return more
@@ -90,15 +90,17 @@ class TrashExpiry:
         await for_each_concurrent(totals, drop, at_once=BUCKETS_AT_ONCE)
         return more
 
-    async def _forget_buckets(self, groups: list[GroupId]) -> None:
-        """Forgets the deleted buckets of these shards that have no entries left."""
-        batch: list[DeletedBucket] = []
+    async def _forget_buckets(self, groups: list[GroupId]) -> int:
+        """Forgets the deleted buckets of these shards that have no entries left. Returns how many records it read."""
+        batch, count = list[DeletedBucket](), 0
         async for kept in DeletedBuckets(self._meta, self._clock).records.each():
             batch.append(kept.value)
+            count += 1
             if len(batch) == BUCKETS_A_BATCH:
                 await self._forget_batch(groups, batch)
                 batch = []
         await self._forget_batch(groups, batch)
+        return count
 
     async def _forget_batch(self, groups: list[GroupId], batch: list[DeletedBucket]) -> None:
         """Compares the buckets with a range of each shard's totals, which is cheaper than a query for each."""

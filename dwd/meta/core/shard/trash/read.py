@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator
 from typing import LiteralString
 
+from dwd.base import gates
 from dwd.base.ids import stamp_from_unix_ms
 from dwd.base.units import KIB
 from dwd.meta.core.shard import objects
@@ -26,7 +27,7 @@ from dwd.meta.core.shard.trash.commands import (
     TrashTotal,
     TrashTotals,
 )
-from dwd.meta.core.tx import Reader, Row
+from dwd.meta.core.tx import Reader, Row, has_version
 
 SCANNED_MAX = 20_000
 PAGE_BYTES = 512 * KIB
@@ -133,7 +134,8 @@ def _iter_totals(reader: Reader, bucket: str, after_created: int) -> Iterator[Tr
     """Yields a page of a name's totals. After a split, the stored ones include the sibling's entries for a while."""
     keys = bounds.read_own_key_range(reader, bucket)
     is_whole = keys == bounds.EVERYTHING.bucket_key_range(bucket)
-    values = (bucket, after_created, QUERY_PAGE_MAX)
+    # Release 1.5 takes a page to end with a whole name, and would forget the keys of the buckets that it misses.
+    values = (bucket, after_created, QUERY_PAGE_MAX if has_version(reader, gates.UNCOUNTED_TRASH) else -1)
     rows = reader.rows(_TOTALS, values) if is_whole else reader.rows(_RECOUNT, (*values, *keys))
     for created, entries, size, block_bytes, meta_bytes, oldest in rows:
         yield TrashTotal(
