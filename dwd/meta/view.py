@@ -67,6 +67,7 @@ from dwd.meta.document_search import DocumentSearch
 from dwd.meta.restore_targets import RECORD_KINDS, RestoreTargets, read_restore_targets
 from dwd.meta.store.databases import Readable
 from dwd.meta.versioned_cache import PreparedCache, RevisionCache, VersionedCache
+from dwd.runtime.concurrency import ITEMS_PER_PAUSE
 from dwd.runtime.throttle import Throttle
 
 TOPOLOGY = frozenset({Part.TOPOLOGY})
@@ -387,6 +388,18 @@ class ControlView:
         load = partial(records.list_records, query=ListRecords(prefix=prefix))
         revision = self.record_revision(prefix) if "/" in prefix else self._versions[Part.RECORDS]
         return self._records.get(prefix, revision, lambda: self._read(load).records)
+
+    async def iter_records(self, prefix: str) -> AsyncIterator[RecordRow]:
+        """Yields all records under `prefix` without the cache, and lets the event loop run between small pages."""
+        after, more = "", True
+        while more:
+            query = ListRecords(prefix=prefix, after=after, limit=ITEMS_PER_PAUSE)
+            page = self._read(partial(records.list_records, query=query))
+            for row in page.records:
+                after = row.path
+                yield row
+            if more := page.more:
+                await asyncio.sleep(0)
 
     def find_record(self, path: str) -> RecordRow | None:
         return self._single_records.get(path, self.record_revision(path), lambda: self.read_record(path))

@@ -12,7 +12,7 @@ from dwd.base.limits import CALL_SECONDS
 from dwd.blocks.healing.readability import Readability
 from dwd.meta.core.shard.queries import GetBlocks
 from dwd.meta.core.shard.rows import PlacedBlock
-from dwd.meta.core.shard.trash.commands import ListTrash, LocateTrashed, TrashCursor, TrashEntry
+from dwd.meta.core.shard.trash.commands import ListTrash, LocateTrashed, TrashCursor, TrashEntry, format_position
 from dwd.meta.trash.client import Trash
 from dwd.objects.context import Context, format_version_id
 from dwd.objects.damaged_versions import ROUNDS_MAX, STEP_EXTENTS, DamagedVersion, DamageScan
@@ -52,10 +52,10 @@ class TrashScan:
         """Examines the next few entries. Returns None at the end. Raises what metadata reads and `RangeJudge` raise."""
         created = position.created
         if position.after is None:
-            later = [total.created for total in await self._trash.totals(self._bucket) if total.created > created]
-            if not later:
+            totals = self._trash.iter_totals(self._bucket, after=format_position(self._bucket, created))
+            if (following := await anext(totals, None)) is None:
                 return None
-            created = min(later)
+            created = following.created
         query = ListTrash(bucket=self._bucket, created=Stamp(created), after=position.after, limit=STEP_ENTRIES)
         page = await self._trash.page(query)
         entries = [entry for entry in page.entries if not entry.object.marker]

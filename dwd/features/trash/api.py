@@ -65,7 +65,7 @@ class TrashServicer(trash_pb2_grpc.TrashServicer):
             entries=map(_describe_entry, page.entries),
             next_after=format_cursor(page.next),
             bucket_id=hex_id(created),
-            note=selection.explain_absence([created]),
+            note=await selection.explain_absence([created]),
         )
 
 

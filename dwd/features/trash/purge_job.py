@@ -49,9 +49,10 @@ class PurgeKind:
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to override
         selection = Selection(self._meta, self._clock, arguments)
         buckets = await selection.find_buckets()
-        amount, lines = await selection.measure(list(buckets)), [f"permanently delete the {selection}"]
-        if deletions := [format_time(stamp_ms(each.deleted)) for each in buckets.values() if each]:
-            lines.append(f"this includes each bucket of that name that was deleted, last at {deletions[0]}")
+        amount, lines = await selection.measure(buckets), [f"permanently delete the {selection}"]
+        if last := next(filter(None, buckets.values()), None):
+            when = format_time(stamp_ms(last.deleted))
+            lines.append(f"this includes each bucket of that name that was deleted, last at {when}")
         return JobPlan(
             steps=("purge",),
             lines=tuple(lines),
@@ -61,7 +62,8 @@ class PurgeKind:
             estimates=(str(amount),),
             total=amount.entries if amount.is_complete else 0,
             unit="entries",
-            details=json.dumps(list(buckets)).encode(),
+            # 0 is every bucket of the name. Taken one by one, each command would scan the others' entries again.
+            details=json.dumps(list(buckets) if "bucket_id" in arguments else [0]).encode(),
         )
 
     async def run(self, job: RunningJob) -> None:
@@ -70,8 +72,7 @@ class PurgeKind:
         await job.report(cursor=to_json(progress), flush=True)
         if self._meta.version(CONTROL_GROUP) >= gates.TRASH_ERASURE:
             await PurgeRecords(self._meta, self._clock).add(await self._find_owners(job, selection), job)
-        # 0 is every bucket of the name. Taken one by one, each command would scan the others' entries again.
-        for created in json.loads(job.plan.details) if "bucket_id" in job.arguments else (0,):
+        for created in json.loads(job.plan.details):
             command = DropTrash(
                 through=progress.through,
                 bucket=selection.bucket,
@@ -107,8 +108,9 @@ class PurgeKind:
                 async for blocks in iter_blocks(listing, entry.object, query):
                     owners.update(placed.owned.bucket for placed in blocks)
 
-        for created in json.loads(job.plan.details):
-            after, more = None, True
+        planned = set(json.loads(job.plan.details))
+        async for total in selection.trash.iter_totals(selection.bucket):
+            created, after, more = total.created, None, not planned.isdisjoint((0, total.created))
             while more:
                 page = await selection.read_page(created, after, PAGE_ENTRIES)
                 stored = [entry for entry in page.entries if entry.object.size and entry.object.inline_bytes < 0]

@@ -74,7 +74,7 @@ class RestoreKind(JobKind):
         context, result = self._context, Result()
         steps, is_whole = await preview(context.meta, context.clock, selection.build_scope(created))
         if is_whole and not steps:
-            raise selection.build_no_match_error([created])
+            raise await selection.build_no_match_error([created])
         for step in steps:
             result.add_step(context, step, step.outcome)
         size = format_bytes(sum(step.row.size for step in steps if step.in_place or step.as_latest))
@@ -129,7 +129,7 @@ class RestoreKind(JobKind):
         if (dropped := job.plan.total - progress.count()) > 0:
             progress.add(Outcome.GONE, dropped)
         if not (progress.count() or user):
-            raise selection.build_no_match_error([created])
+            raise await selection.build_no_match_error([created])
         last_loss = await find_loss(context, scope, progress)
         if user:
             job.conclude(summarize_for_user(progress, failure=progress.failure, has_gap=bool(last_loss)))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 
 from dwd.base.clock import Clock
@@ -82,7 +82,7 @@ class Selection:
         row, buckets = self._meta.view.bucket(self.bucket), dict[Stamp, DeletedBucket | None]()
         if row is not None and row.state is BucketState.ACTIVE:
             buckets[row.created] = None
-        for deleted in list_deleted_buckets(self._meta.view, self.bucket):
+        for deleted in await list_deleted_buckets(self._meta.view, self.bucket):
             buckets.setdefault(deleted.created, deleted)
         if selected := {created: each for created, each in buckets.items() if self._bucket_id in {"", hex_id(created)}}:
             return selected
@@ -115,7 +115,7 @@ class Selection:
         page = await self.trash.page(query)
         return replace(page, entries=tuple(entry for entry in page.entries if self.entry in {None, entry.id}))
 
-    async def measure(self, buckets: Sequence[Stamp]) -> Amount:
+    async def measure(self, buckets: Collection[Stamp]) -> Amount:
         """Counts the entries in the buckets with these creation times. Raises NotFound if there are none."""
         if self.prefix:
             amount = await self._count_pages(list(buckets))
@@ -123,7 +123,7 @@ class Selection:
             totals = [total for total in await self.trash.totals(self.bucket) if total.created in buckets]
             amount = Amount(entries=sum(total.entries for total in totals), size=sum(total.size for total in totals))
         if amount.is_complete and not amount.entries:
-            raise self.build_no_match_error(buckets)
+            raise await self.build_no_match_error(buckets)
         return amount
 
     async def _count_pages(self, buckets: list[Stamp]) -> Amount:
@@ -137,17 +137,16 @@ class Selection:
                 break
         return Amount(entries=entries, size=size, is_complete=not buckets)
 
-    def build_no_match_error(self, searched: Sequence[Stamp]) -> NotFound:
-        hint = self.explain_absence(searched) or f"see `dwctl trash list {self.bucket}`"
+    async def build_no_match_error(self, searched: Collection[Stamp]) -> NotFound:
+        hint = await self.explain_absence(searched) or f"see `dwctl trash list {self.bucket}`"
         return NotFound("trash.no_match", f"found no {self}", hint=hint)
 
-    def explain_absence(self, searched: Sequence[Stamp]) -> str:
+    async def explain_absence(self, searched: Collection[Stamp]) -> str:
         """Returns why a deleted object may not be in the searched buckets' trash, or "" if no reason is known."""
         view = self._meta.view
-        if other := next(
-            (each for each in list_deleted_buckets(view, self.bucket) if each.created not in searched), None
-        ):
-            return f"a deleted bucket of this name has entries: pass --bucket-id {hex_id(other.created)}"
+        for other in await list_deleted_buckets(view, self.bucket):
+            if other.created not in searched:
+                return f"a deleted bucket of this name has entries: pass --bucket-id {hex_id(other.created)}"
         if view.bucket(self.bucket) is None:
             return ""
         if not self.trash.seconds(self.bucket):

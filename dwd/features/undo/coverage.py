@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from enum import Enum, auto
 
 from dwd.base.ids import stamp_ms
@@ -100,12 +99,14 @@ async def is_known_writer(dr: DrContext, spec: UndoSpec) -> bool:
     return not spec.user or view.user(spec.user) is not None
 
 
-def list_former_buckets(dr: DrContext, spec: UndoSpec, bucket: BucketRow) -> Iterator[str]:
+async def list_former_buckets(dr: DrContext, spec: UndoSpec, bucket: BucketRow) -> list[str]:
     """Describes the buckets that had this name since the start of the undo, and are still in the trash."""
-    for former in list_deleted_buckets(dr.meta.view, spec.bucket):
-        if former.created != bucket.created and former.deleted >= spec.since:
-            when = format_instant(stamp_ms(former.deleted))
-            yield f"an earlier bucket {spec.bucket}, deleted at {when}, can return only while its name is free"
+    deleted = await list_deleted_buckets(dr.meta.view, spec.bucket)
+    times = [former.deleted for former in deleted if former.created != bucket.created and former.deleted >= spec.since]
+    if not times:
+        return []
+    when, more = format_instant(stamp_ms(times[-1])), f", like {len(times) - 1:,} more" if len(times) > 1 else ""
+    return [f"an earlier bucket {spec.bucket}, deleted at {when}, can return only while its name is free{more}"]
 
 
 async def explain_unverifiable(dr: DrContext, selection: Selection, bucket: BucketRow, *, may_hide_loss: bool) -> str:

@@ -50,7 +50,7 @@ from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
 from dwd.meta.core.shard.restore.commands import CloseVigil, OpenVigil
 from dwd.meta.core.shard.trash.commands import TrashEntry
 from dwd.meta.jobs.kinds import JobKind, JobPlan, RunningJob
-from dwd.meta.trash.buckets import list_deleted_buckets
+from dwd.meta.trash.buckets import can_return, find_record
 from dwd.meta.trash.client import Trash
 from dwd.meta.trash.settings import TRASH_PERIOD
 from dwd.objects.attribution import identify_job
@@ -144,9 +144,9 @@ class _Undo:
         """Brings the deleted bucket back, and reverts its settings before any object can be read or expire."""
         dr = self._dr
         await dr.meta.refresh_view(deadline=dr.deadline())
-        for deleted in list_deleted_buckets(dr.meta.view, self._spec.bucket):
-            if deleted.created == self._details.created:
-                await restore_bucket(dr.objects, deleted, deadline=dr.deadline())
+        deleted = find_record(dr.meta.view, self._spec.bucket, self._details.created)
+        if deleted and can_return(dr.meta.view, deleted):
+            await restore_bucket(dr.objects, deleted, deadline=dr.deadline())
         await self._listing.require_same_bucket(self._details.created)
         for setting in (await review_settings(dr, self._spec)).reverted:
             await self._store_setting(setting.kind, setting.current, setting.wanted or b"")
@@ -343,7 +343,7 @@ class _Undo:
             parts.append(
                 f"to take this back: dwctl undo {spec.bucket} --since {since} --key {self._writer.key} --no-backup"
             )
-        former = list(coverage.list_former_buckets(self._dr, spec, bucket))
+        former = await coverage.list_former_buckets(self._dr, spec, bucket)
         if doubt := await coverage.explain_unverifiable(
             self._dr, selection, bucket, may_hide_loss=cursor.may_hide_loss
         ):

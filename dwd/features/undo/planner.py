@@ -31,7 +31,14 @@ from dwd.features.undo.spec import UndoSpec
 from dwd.meta.core.control.documents import OBJECT_LOCK, VERSIONING
 from dwd.meta.core.control.rows import BucketRow, BucketState, Standing
 from dwd.meta.jobs.kinds import JobPlan
-from dwd.meta.trash.buckets import Configuration, DeletedBucket, DeletedBuckets, list_deleted_buckets
+from dwd.meta.trash.buckets import (
+    Configuration,
+    DeletedBucket,
+    DeletedBuckets,
+    can_return,
+    find_record,
+    list_deleted_buckets,
+)
 from dwd.meta.trash.client import Trash
 from dwd.objects.consistency import require_listable, wrong_region_error
 from dwd.objects.context import read_current_bucket
@@ -77,7 +84,8 @@ async def plan_undo(sources: Sources, spec: UndoSpec, *, force: bool) -> JobPlan
         await open_scanner(sources, spec, bucket, point, backup),
         coverage.choose_keeping(dr, spec, bucket),
     )
-    is_deleted = any(former.created == bucket.created for former in list_deleted_buckets(dr.meta.view, spec.bucket))
+    record = find_record(dr.meta.view, spec.bucket, bucket.created)
+    is_deleted = record is not None and can_return(dr.meta.view, record)
     review, selection = await _review_if_present(dr, spec), scanner.selection
     if selection.is_strong and point is None and keeping is not Keeping.TRASH:
         raise SafetyRefused(
@@ -106,7 +114,7 @@ async def plan_undo(sources: Sources, spec: UndoSpec, *, force: bool) -> JobPlan
         warnings=(
             *(setting.description for setting in review.changed if setting.wanted is None),
             *_list_blind_spots(selection, bucket, point),
-            *coverage.list_former_buckets(dr, spec, bucket),
+            *await coverage.list_former_buckets(dr, spec, bucket),
             *_list_live_writers(dr, spec),
             *(("writes that have not arrived from other regions may be hidden or missed",) if force else ()),
         ),
@@ -208,9 +216,9 @@ async def _choose_needed_backup(
     return await choose_backup(sources, spec, bucket) or (None, None)
 
 
-def _choose_deleted_bucket(dr: DrContext, spec: UndoSpec) -> DeletedBucket | None:
+async def _choose_deleted_bucket(dr: DrContext, spec: UndoSpec) -> DeletedBucket | None:
     """Returns the bucket that lost this name first since the start of the undo, if it is in the trash."""
-    former = list_deleted_buckets(dr.meta.view, spec.bucket)
+    former = await list_deleted_buckets(dr.meta.view, spec.bucket)
     if not former:
         return None
     deleted = next((bucket for bucket in reversed(former) if bucket.deleted >= spec.since), former[0])
@@ -246,7 +254,7 @@ async def _require_undoable(dr: DrContext, spec: UndoSpec) -> BucketRow:
     try:
         bucket = await read_current_bucket(dr.objects, spec.bucket, deadline=dr.deadline())
     except NotFound as error:
-        if deleted := _choose_deleted_bucket(dr, spec):
+        if deleted := await _choose_deleted_bucket(dr, spec):
             return await _read_deleted_row(dr, deleted)
         error.hint = f"to bring back a deleted bucket, run `dwctl restore REPO --bucket {spec.bucket} --at TIME`"
         raise

@@ -1,7 +1,7 @@
 """Stores what a deleted bucket needs to return, for as long as it has entries in the trash.
 
 Its record's secret is the bucket's encryption key, so keyring rotation covers it. No count limits these records, so
-whatever reads those of all names must do so a page at a time.
+whatever reads them, even those of one name, must do so a page at a time.
 """
 
 from __future__ import annotations
@@ -79,15 +79,6 @@ class DeletedBuckets:
         await self.records.remove(bucket.record_name)
 
 
-def list_records(view: ControlView, name: str) -> list[DeletedBucket]:
-    """Returns a name's records, newest first, including those of buckets whose deletion or return is unfinished."""
-    prefix = f"{KIND}/{name}/"
-    rows = view.records(prefix)
-    if len(rows) >= PAGE_ROWS_MIN:
-        rows = tuple(filter(None, map(view.find_record, view.list_record_paths(prefix))))
-    return sorted((from_json(DeletedBucket, row.body) for row in rows), key=lambda bucket: -bucket.deleted)
-
-
 def find_record(view: ControlView, name: str, created: int) -> DeletedBucket | None:
     """Returns the bucket's record. It is stored with the bucket's removal, so a cache may lack it just afterward."""
     path = f"{KIND}/{name}/{created}"
@@ -102,14 +93,17 @@ def find_owner(view: ControlView, name: str, created: int) -> str:
     return deleted.owner if (deleted := find_record(view, name, created)) else ""
 
 
-def list_deleted_buckets(view: ControlView, name: str) -> list[DeletedBucket]:
+async def list_deleted_buckets(view: ControlView, name: str) -> list[DeletedBucket]:
     """Returns the deleted buckets of this name that can return, newest first."""
-    return [bucket for bucket in list_records(view, name) if can_return(view, bucket)]
+    buckets = (from_json(DeletedBucket, row.body) async for row in view.iter_records(f"{KIND}/{name}/"))
+    return sorted([bucket async for bucket in buckets if can_return(view, bucket)], key=lambda bucket: -bucket.deleted)
 
 
 def find_last_deleted(view: ControlView, name: str) -> DeletedBucket | None:
     """Returns the name's newest deleted bucket, and reads at most a page of records for that."""
-    return _find_newest_of_many(view, name) or next(iter(list_deleted_buckets(view, name)), None)
+    buckets, is_all = _read_namesakes(view, name)
+    deleted = (bucket for bucket in buckets if not is_all or can_return(view, bucket))
+    return max(deleted, key=lambda bucket: bucket.deleted, default=None)
 
 
 def can_return(view: ControlView, bucket: DeletedBucket) -> bool:
@@ -125,11 +119,12 @@ def is_block_of_deleted_bucket(view: ControlView, name: str, block: BlockId) -> 
     if not view.has_records(KIND):
         return False
     row, written_ms = view.bucket(name), stamp_ms(Stamp(int.from_bytes(block[:8])))
-    if newest := _find_newest_of_many(view, name):
-        return row is None or written_ms < stamp_ms(max(newest.deleted, row.created))
+    buckets, is_all = _read_namesakes(view, name)
+    if not is_all:
+        return row is None or written_ms < stamp_ms(max(buckets[0].deleted, row.created))
     return any(
         row is None or stamp_ms(former.created) <= written_ms < stamp_ms(max(former.deleted, row.created))
-        for former in list_records(view, name)
+        for former in buckets
         if row is None or former.created != row.created
     )
 
@@ -152,8 +147,10 @@ def exists(view: ControlView, name: str, created: int) -> bool:
     return (row := view.bucket(name)) is not None and row.created == created
 
 
-def _find_newest_of_many(view: ControlView, name: str) -> DeletedBucket | None:
-    """Returns the name's newest record if it has more than a page of them, which is too many to read for each block."""
+def _read_namesakes(view: ControlView, name: str) -> tuple[list[DeletedBucket], bool]:
+    """Returns the name's records and True, or only the newest and False if they are too many to read for each block."""
     prefix = f"{KIND}/{name}/"
-    row = view.read_last_record(prefix) if len(view.records(prefix)) >= PAGE_ROWS_MIN else None
-    return None if row is None else from_json(DeletedBucket, row.body)
+    rows = view.records(prefix)
+    if len(rows) >= PAGE_ROWS_MIN and (newest := view.read_last_record(prefix)):
+        return [from_json(DeletedBucket, newest.body)], False
+    return [from_json(DeletedBucket, row.body) for row in rows], True

@@ -37,7 +37,8 @@ from dwd.meta.core.control.events.commands import ListEvents
 from dwd.meta.core.control.records import table
 from dwd.meta.core.shard.commands import AckGc
 from dwd.meta.core.shard.queries import GcPage
-from dwd.meta.core.shard.trash.commands import END_OF_TIME, DropTrash, ListTrash, TrashTotal
+from dwd.meta.core.shard.trash import read as trash_read
+from dwd.meta.core.shard.trash.commands import END_OF_TIME, DropTrash, GetTrashTotals, ListTrash, TrashTotal
 from dwd.meta.core.shard.trash.state import Loss
 from dwd.meta.disk import reclaiming
 from dwd.meta.disk.shortages import DiskShortage
@@ -615,12 +616,100 @@ async def test_deleted_buckets_are_listed_and_expire_a_page_at_a_time(site: Site
 
 async def test_blocks_of_many_deleted_namesakes_are_told_from_those_of_the_present_bucket(site, monkeypatch) -> None:
     monkeypatch.setattr(buckets, "PAGE_ROWS_MIN", 2)
-    monkeypatch.setattr(buckets, "list_records", Mock(side_effect=AssertionError))
+    monkeypatch.setattr(buckets, "from_json", decode := Mock(wraps=buckets.from_json))
     view, before = site.node.meta.view, stamp_from_unix_ms(CLOCK.unix_ms())
     await delete_buckets(site, ["tests"] * 3, size=1)
     await site.node.service.create_bucket(ADMIN, "tests", deadline=soon())
     for written, is_deleted in ((before, True), (stamp_from_unix_ms(CLOCK.unix_ms() + 1_000), False)):
         assert buckets.is_block_of_deleted_bucket(view, "tests", written.to_bytes(8) + bytes(8)) is is_deleted
+    assert decode.call_count == 2  # one record for each block
+
+
+async def test_deleted_namesakes_are_read_with_pauses(site: Site, monkeypatch) -> None:
+    await delete_buckets(site, ["tests", "tests-a", "tests", "tests"], size=1)
+    monkeypatch.setattr(table, "PAGE_MAX", 1)
+    asyncio.get_running_loop().call_soon(other_task := Mock())
+    deleted = await buckets.list_deleted_buckets(site.node.meta.view, "tests")
+    other_task.assert_called_once()
+    totals = await Trash(site.node.meta, CLOCK).totals("tests")
+    assert [bucket.created for bucket in deleted] == [total.created for total in reversed(totals)]
+
+
+@pytest.mark.usefixtures("small_pages")
+@pytest.mark.parametrize("commits", [False, True])
+async def test_failed_drop_of_a_folded_bucket_is_reported_only_if_it_happened(site: Site, monkeypatch, commits) -> None:
+    meta, names = site.node.meta, [f"a-test{number}" for number in range(8)]
+    await delete_buckets(site, names)
+    worker, propose, counter = await site.start(), meta.shard, watch_counter(monkeypatch, Loss.EVICTED)
+
+    async def fail(group, command, **options):
+        if commits:
+            await propose(group, command, **options)
+        raise OutcomeUnknown("test.lost", "no answer")
+
+    monkeypatch.setattr(meta, "shard", attempt := AsyncMock(side_effect=fail))
+    site.free = 0
+    await settle(worker)
+    site.free, site.seconds_ahead = 1_000, 11
+    await settle(worker)
+    gone = set(names).difference(await list_trashed_buckets(site))
+    assert (attempt.called, bool(gone)) == (True, commits)
+    assert {call.kwargs["bucket"] for call in counter.add.mock_calls} == gone
+
+
+@pytest.mark.usefixtures("small_pages")
+async def test_pages_of_namesakes_mislead_nobody_in_a_cluster_with_release_1_5(site: Site, monkeypatch) -> None:
+    """It pages by names, ignores `after` for one name, and forgets a deleted bucket that has no total."""
+    meta, read_group = site.node.meta, site.node.meta.read_group
+    await delete_buckets(site, ["tests"] * 3, size=1)
+    monkeypatch.setattr(trash_read, "has_version", lambda *_: False)
+    answer = await read_group(meta.holders("tests")[0], GetTrashTotals(bucket="tests"), deadline=soon())
+    assert (len(answer.buckets), answer.more) == (3, False)
+    monkeypatch.setattr(meta, "read_group", AsyncMock(side_effect=[answer] * 2))
+    assert await Trash(meta, CLOCK).totals("tests") == list(answer.buckets)
+
+
+async def test_expiry_pauses_for_the_records_of_other_shards_too(site: Site, monkeypatch) -> None:
+    monkeypatch.setattr(expiry, "PAUSE_SECONDS_PER_BUCKET", 100)
+    context, meta = site.build_context(), site.node.meta
+    await delete_buckets(site, ["a-test"], size=1)
+    expirer, led = expiry.TrashExpiry(meta, context.clock), list(meta.holders("zzz"))
+    await expirer.expire(led)
+    await site.put(0, bucket="zzz")
+    site.seconds_ahead = 50
+    monkeypatch.setattr(meta, "read_group", AsyncMock(side_effect=AssertionError))
+    await expirer.expire(led)
+
+
+async def test_key_of_an_emptied_bucket_is_forgotten_although_another_shard_has_failed(site: Site, monkeypatch) -> None:
+    meta, read_group = site.node.meta, site.node.meta.read_group
+    await delete_buckets(site, ["a-test"], size=1)
+    await meta.shard(meta.holders("a-test")[0], DropTrash(bucket="a-test"), deadline=soon())
+
+    async def fail_last(group, query, **options):
+        if group in meta.holders("zzz"):
+            raise Unavailable("test.down", "no leader")
+        return await read_group(group, query, **options)
+
+    expirer = expiry.TrashExpiry(meta, CLOCK)
+    with monkeypatch.context() as patch:
+        patch.setattr(meta, "read_group", fail_last)
+        with pytest.raises(Unavailable):
+            await expirer.expire(list(meta.shards()))
+    await expirer.expire(list(meta.shards()))
+    assert meta.view.count_records(buckets.KIND) == 0
+
+
+@pytest.mark.usefixtures("small_pages")
+async def test_survey_keeps_no_old_figures_of_a_shard_across_a_split(site: Site, monkeypatch) -> None:
+    meta, surveyed = site.node.meta, survey.Survey(site.build_context())
+    await delete_buckets(site, [f"a-test{number}" for number in range(4)], size=1)
+    with monkeypatch.context() as patch:
+        patch.setattr(meta, "shards", Mock(return_value=meta.shards()[:1]))
+        await surveyed.refresh(remote_seconds=0)
+    await Trash(meta, CLOCK).purge(DropTrash(bucket="a-test0"))  # as if it had moved to the new shard
+    await surveyed.refresh(remote_seconds=0, seconds_per_page=100)
+    assert sum(total.entries for total in surveyed.list_totals()) == 3
 
 
 def test_status_counts_as_free_only_what_clients_can_write() -> None:

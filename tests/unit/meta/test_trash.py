@@ -271,7 +271,7 @@ async def test_deleted_bucket_returns_with_its_key_and_settings_and_a_namesake_s
     await objects.delete_bucket(THIEF, BUCKET, deadline=soon())
     await expire_after(store, 8)
     await objects.create_bucket(USER, BUCKET, deadline=soon())
-    (deleted,) = list_deleted_buckets(view, BUCKET)
+    (deleted,) = await list_deleted_buckets(view, BUCKET)
     assert (deleted.access_key, await entries(store)) == ("leaked", [])
     with pytest.raises(AlreadyExists):
         await restore_bucket(context, deleted, deadline=soon())
@@ -281,7 +281,7 @@ async def test_deleted_bucket_returns_with_its_key_and_settings_and_a_namesake_s
         pytest.raises(Unavailable),
     ):
         await restore_bucket(context, deleted, deadline=soon())
-    back = await restore_bucket(context, list_deleted_buckets(view, BUCKET)[0], deadline=soon())
+    back = await restore_bucket(context, (await list_deleted_buckets(view, BUCKET))[0], deadline=soon())
     assert (replace(back, epoch=row.epoch, sealed_key=row.sealed_key), view.documents(BUCKET)) == (row, documents)
     assert (trash(store).seconds(BUCKET), view.records("trash.")) == (30 * 86_400, ())
     await assert_all_return(store, bodies)
@@ -303,7 +303,7 @@ async def test_restored_bucket_gives_nothing_to_the_namesake_of_a_deleted_user(s
     await objects.delete_bucket(USER, BUCKET, deadline=soon())
     for command in (DeleteUser(name="leaver"), CreateUser(name="leaver")):
         await meta.control(command, deadline=soon())
-    row = await restore_bucket(store.site.context, list_deleted_buckets(meta.view, BUCKET)[0], deadline=soon())
+    row = await restore_bucket(store.site.context, (await list_deleted_buckets(meta.view, BUCKET))[0], deadline=soon())
     policy = meta.view.documents(BUCKET)["policy"].decode()
     assert (row.owner, [f'"{user}"' in policy for user in users]) == (STS_USER, [False, True])
 
@@ -318,7 +318,7 @@ async def test_restored_bucket_is_no_grant_to_its_creator_even_if_the_restore_is
     await store.put("k"), await store.delete("k")
     await objects.delete_bucket(USER, BUCKET, deadline=soon())
     with patch.object(meta, "set_bucket_document", side_effect=Unavailable("a.b", "")), suppress(Unavailable):
-        await restore_bucket(context, list_deleted_buckets(meta.view, BUCKET)[0], deadline=soon())
+        await restore_bucket(context, (await list_deleted_buckets(meta.view, BUCKET))[0], deadline=soon())
     assert is_created_only("ann", meta.view.documents(BUCKET))
 
 
@@ -330,7 +330,7 @@ async def test_deleted_bucket_returns_with_settings_too_large_for_one_command(st
         await meta.set_bucket_document(BUCKET, kind, document, fenced=False, deadline=soon())
     await put_and_delete(store, LEFT)
     await store.objects.delete_bucket(USER, BUCKET, deadline=soon())
-    await restore_bucket(store.site.context, list_deleted_buckets(meta.view, BUCKET)[0], deadline=soon())
+    await restore_bucket(store.site.context, (await list_deleted_buckets(meta.view, BUCKET))[0], deadline=soon())
     assert documents.items() <= meta.view.documents(BUCKET).items()
 
 
@@ -382,7 +382,7 @@ async def test_restored_bucket_reaches_the_other_region(eu, us, net):
     bodies = await put_and_delete(Store(eu), "k")
     await asyncio.sleep(SETTLE_SECONDS)
     await eu.objects.delete_bucket(USER, BUCKET, deadline=eu.soon())
-    await restore_bucket(eu.context, list_deleted_buckets(eu.meta.view, BUCKET)[0], deadline=eu.soon())
+    await restore_bucket(eu.context, (await list_deleted_buckets(eu.meta.view, BUCKET))[0], deadline=eu.soon())
     await assert_all_return(Store(eu), bodies)
     await asyncio.sleep(4 * SETTLE_SECONDS)
     assert {key: await Store(us).get(key) for key in bodies} == bodies
@@ -422,7 +422,7 @@ async def test_versions_restored_in_place_reach_the_other_region(eu, us, net):
         if deleted_seconds is not None:
             await eu.objects.delete_bucket(USER, BUCKET, deadline=eu.soon())
             await asyncio.sleep(deleted_seconds)
-            await restore_bucket(eu.context, list_deleted_buckets(eu.meta.view, BUCKET)[0], deadline=eu.soon())
+            await restore_bucket(eu.context, (await list_deleted_buckets(eu.meta.view, BUCKET))[0], deadline=eu.soon())
         for entry in await entries(here):
             if not entry.restored:
                 await restore(here, entry, in_place=True)
@@ -442,5 +442,5 @@ async def test_leftover_grant_does_not_pass_to_a_user_created_while_the_bucket_w
     await meta.set_bucket_document(BUCKET, "policy", policy, fenced=False, deadline=soon())
     await meta.delete_bucket(BUCKET, deadline=soon())
     await meta.control(CreateUser(name="late"), deadline=soon())
-    await restore_bucket(store.site.context, list_deleted_buckets(meta.view, BUCKET)[0], deadline=soon())
+    await restore_bucket(store.site.context, (await list_deleted_buckets(meta.view, BUCKET))[0], deadline=soon())
     assert user not in meta.view.documents(BUCKET)["policy"].decode()

@@ -443,7 +443,7 @@ async def test_block_in_the_trash_is_not_uploaded_with_the_key_of_a_later_bucket
 
     await put(tiered, "k")
     await remove_bucket()
-    (first,) = list_deleted_buckets(meta.view, "bkt")
+    (first,) = await list_deleted_buckets(meta.view, "bkt")
     await service.create_bucket(ADMIN, "bkt", deadline=soon())
     if is_encoded_again:
         await encode_again(tiered)

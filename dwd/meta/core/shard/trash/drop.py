@@ -13,7 +13,7 @@ from dwd.meta.core.shard import objects
 from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.shard.trash import schema, thinning
-from dwd.meta.core.shard.trash.commands import DROPPED_MAX, DropTrash
+from dwd.meta.core.shard.trash.commands import DROPPED_MAX, END_OF_TIME, DropTrash
 from dwd.meta.core.shard.trash.read import read_key_range
 from dwd.meta.core.shard.trash.state import Loss
 from dwd.meta.core.tx import At
@@ -110,8 +110,8 @@ def _iter_oldest(shard: Shard, command: DropTrash) -> Iterator[_Entry]:
 
     shard.trash.flush()
     if command.bucket:
-        statement = "SELECT bucket, created FROM trash_totals WHERE bucket = ? AND ? IN (0, created)"
-        buckets = sorted(shard.tx.rows(statement, (command.bucket, command.created)))
+        statement = "SELECT bucket, created FROM trash_totals WHERE bucket = ? AND created BETWEEN ? AND ?"
+        buckets = sorted(shard.tx.rows(statement, (command.bucket, command.created, command.created or END_OF_TIME)))
     else:  # one command reaches no more buckets than entries
         statement = _OLDEST_BUCKETS.format(own=bounds.own_rows_sql(shard.tx))
         buckets = sorted(shard.tx.rows(statement, (command.created, DROPPED_MAX + 1)))
