@@ -17,7 +17,7 @@ from dwd.objects.s3client.core.address import ServerAddress
 from dwd.objects.s3client.core.requests import Keys
 from dwd.objects.s3client.credentials import FixedCredentials
 from dwd.objects.s3client.request_timer import PROGRESS_BYTES, RequestTimer
-from dwd.objects.s3client.server import Server
+from dwd.objects.s3client.server import PIECE_BYTES, Server
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.silence import limit_inactivity, watch_progress
 from tests.contract.remote_bucket_contract import Given, code_of, content, listed, md5
@@ -128,8 +128,9 @@ async def test_call_waits_when_a_long_transfer_holds_the_connection(monkeypatch:
             yield self.data
 
     monkeypatch.setattr("dwd.objects.s3client.server.CONNECTIONS_MAX", 1)
-    async with scripted([an_object(b"", etag=md5(b"x"))]) as (bucket, _):
-        assert await asyncio.gather(*(bucket.put(key, Slow(b"x")) for key in "ab")) == [md5(b"x")] * 2
+    data = bytes(PIECE_BYTES + 1)  # a smaller body is read before it takes a connection
+    async with scripted([an_object(b"", etag=md5(data))]) as (bucket, _):
+        assert await asyncio.gather(*(bucket.put(key, Slow(data)) for key in "ab")) == [md5(data)] * 2
 
 
 def test_upload_lasts_while_the_server_acknowledges_buffered_bytes(monkeypatch: pytest.MonkeyPatch) -> None:
