@@ -1,5 +1,7 @@
 """Copies an outward mirror's large objects in the background, so that the changes of other keys need not wait.
 
+The download of a large copy in doubt (`contents`) runs here too, as a copy after which its key is compared again.
+
 Invariants:
 * A key has at most one copy here, and the mirror does nothing else to that key meanwhile. A later change is handled
   when the copy has ended, or at once if it has yet to start.

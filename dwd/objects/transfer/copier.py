@@ -310,7 +310,8 @@ class Copier:
             after = replace(after, tags=before.tags)
         elif current.may_hide_tags:
             after = replace(after, tags=await confirm_tags(self._target, current, before.tags))
-        if compute_digests(before) != compute_digests(after):
+        has_first_tags = current.has_unread_tags and not (judged.has_unread_tags or before.tags)
+        if has_first_tags or compute_digests(before) != compute_digests(after):
             raise Conflict("remote.changed", f"{judged.key!r} was modified concurrently in the target")
 
     async def _ensure_tags(self, key: str, etag: str) -> None:

@@ -18,7 +18,7 @@ from dwd.meta.jobs.core.retries import is_outage
 from dwd.objects.s3client.core.object_facts import MTIME_HEADER
 from dwd.objects.s3client.core.paging import LoopGuard
 from dwd.objects.s3client.ports import HeaderHandling, RemoteBucket, RemoteObject
-from dwd.objects.transfer.contents import Passing, ignore_bytes, is_rewritten
+from dwd.objects.transfer.contents import Passing, Verdicts, ignore_bytes
 from dwd.objects.transfer.core.comparison import (
     MODIFIED,
     Scrutiny,
@@ -105,6 +105,8 @@ class Mismatch:
     tags: Mapping[str, str] | None = None
     """The source's tags, if the contents and headers agree."""
     lacks_encryption: bool = False
+    needs_download: bool = False
+    """Whether it is unsure because only the contents can decide, and they exceed the comparison's `read_bytes_max`."""
     is_unsure: bool = False
     """Whether a lookup failed, so that the objects may be equal."""
 
@@ -138,11 +140,16 @@ class ObjectComparison:
         needs_encryption: bool = False,
         adopts: bool = False,
         passing: Passing = ignore_bytes,
+        verdicts: Verdicts | None = None,
+        read_bytes_max: int | None = None,
     ) -> None:
         self._source, self._target, self._prefix = source, target, prefix
         self._replaces_newer, self._deletes, self._history = replaces_newer, deletes, history
         self._scrutinize, self._compares_tags, self._adopts = scrutinize, compares_tags, adopts
         self._needs_encryption, self._passing = needs_encryption, passing
+        self._verdicts, self._read_bytes_max = verdicts or Verdicts(), read_bytes_max
+        self.has_downloaded = False
+        """Whether it has read a copy's contents. Its earlier lookups may then be long out of date."""
         self.reads_target = deletes
         """Whether `compare_page` also lists the keys that only the target has."""
 
@@ -214,10 +221,22 @@ class ObjectComparison:
             target = replace(target, modified_unix_ms=listed.modified_unix_ms)
         history = self._history if self._history and self._history.needs_lookup(target) else None
         do_contents_matter = history or (self._history and source and compare_head(source, target) is SyncAction.SAME)
-        if do_contents_matter and await is_rewritten(self._target, target, self._passing):
+        if (is_rewritten := self._verdicts.recall(target) if do_contents_matter else False) is None:
+            if self._read_bytes_max is not None and target.size > self._read_bytes_max:
+                return replace(suspected, target=target, is_unsure=True, needs_download=True)
+            self.has_downloaded = True
+            is_rewritten = await self._verdicts.read(self._target, target, self._passing)
+        if is_rewritten:
             user = {name: value for name, value in target.headers.user.items() if name != SOURCE_ETAG}
             target = replace(target, headers=replace(target.headers, user=user))  # it is no copy of that source
-        mismatch, foreign = replace(suspected, target=target), history.judge_write(source, target) if history else None
+        foreign = history.judge_write(source, target) if history else None
+        return await self._compare(replace(suspected, target=target), target, foreign, is_listed=is_listed)
+
+    async def _compare(
+        self, mismatch: Mismatch, target: RemoteObject, foreign: DifferenceKind | None, *, is_listed: bool
+    ) -> Mismatch | None:
+        """Compares the target's HEAD response with its source. `foreign` is the verdict of `judge_write`."""
+        source = mismatch.source
         if source is None:
             return replace(mismatch, kind=foreign or await self._judge_edits(None, target) or mismatch.kind)
         if compare_head(source, target) is SyncAction.SAME:

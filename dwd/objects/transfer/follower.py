@@ -25,6 +25,7 @@ from dwd.objects.s3protocol.dates import iso_date
 from dwd.objects.transfer.background_copies import BackgroundCopies, FeedPoint
 from dwd.objects.transfer.bucket_pair import BucketOpener
 from dwd.objects.transfer.change_feed import TRUNCATED, TRUSTED_MS, ChangeFeed, Positions
+from dwd.objects.transfer.contents import Verdicts
 from dwd.objects.transfer.core.backlog import Backlog, Cause
 from dwd.objects.transfer.core.comparison import Scrutiny
 from dwd.objects.transfer.core.marks import Marking
@@ -88,6 +89,7 @@ class Follower:
         start = FeedPoint(number=0, positions=saved.positions, read_ms=self._status.in_step_ms)
         self._background = BackgroundCopies(self._tasks, start)
         self.uploads = list_open_uploads(job.cursor, saved)
+        self.verdicts = Verdicts()
         self._witness = Witness(spec.between.prefix)
         self._evidence = SourceEvidence(places, spec.between)
         self._doubts_source = False

@@ -3,7 +3,8 @@
 Invariants:
 * What others wrote to the target is neither replaced nor deleted. Such keys go into the backlog.
 * A target object is deleted only if a fresh lookup shows that the source lacks its key. It must also be unchanged since
-  it was judged, as far as the server can check that. Many cannot, so it awaits no copy between judging and deleting.
+  it was judged, as far as the server can check that. Many cannot, so it awaits no copy between judging and deleting,
+  and judges again after a download.
 * Nothing is deleted while the source is empty, has lost most of its objects, or is another bucket than before. That is
   usually a mistake.
 """
@@ -23,6 +24,7 @@ from dwd.meta.jobs.kinds import RunningJob
 from dwd.objects.s3client.core.paging import LoopGuard
 from dwd.objects.s3client.ports import RemoteBucket, RemoteObject
 from dwd.objects.transfer.background_copies import BackgroundCopies, Outcome
+from dwd.objects.transfer.contents import Verdicts
 from dwd.objects.transfer.core.backlog import Cause
 from dwd.objects.transfer.core.comparison import Scrutiny
 from dwd.objects.transfer.core.differences import FOREIGN, DifferenceKind
@@ -48,6 +50,7 @@ class Ledger(Protocol):
 
     tally: SweepProgress
     uploads: dict[str, OpenUpload]
+    verdicts: Verdicts
 
     async def load_history(self) -> TargetHistory: ...
 
@@ -221,21 +224,34 @@ class MirrorSweep(Sweep):
         if not pairs:
             return []
         comparison = await self._create_comparison(
-            self._ledger.choose_scrutiny if are_listed else lambda *_: Scrutiny.METADATA
+            self._ledger.choose_scrutiny if are_listed else lambda *_: Scrutiny.METADATA,
+            read_bytes_max=SMALL_BYTES_MAX if self._background else None,
         )
-        own = []
-        for mismatch in await comparison.find_mismatches(pairs, are_listed=are_listed):
+        own, mismatches = [], await comparison.find_mismatches(pairs, are_listed=are_listed)
+        if comparison.has_downloaded:  # others may have written meanwhile
+            stale = [(item.source, item.target) for item in mismatches if not item.is_unsure]
+            mismatches = [item for item in mismatches if item.is_unsure] + await comparison.find_mismatches(stale)
+        for mismatch in mismatches:
             if self._background and mismatch.key in self._background.keys:
                 continue
             is_deleted = mismatch.kind is DifferenceKind.DELETED_THERE
-            if mismatch.kind not in FOREIGN or (is_deleted and refills):
+            if self._background and mismatch.target and mismatch.needs_download:
+                download = partial(self._download, mismatch.target)
+                self._background.start(mismatch, mismatch.target.size, download, is_check=are_listed)
+            elif mismatch.kind not in FOREIGN or (is_deleted and refills):
                 own.append(mismatch)
             else:
                 self._ledger.add_pending(mismatch.key, Cause.DELETED if is_deleted else Cause.FOREIGN)
         return own
 
+    async def _download(self, copy: RemoteObject, _has_waited: bool) -> Outcome:
+        """Reads a copy in doubt, and has its key compared again with the verdict."""
+        read = partial(self._ledger.verdicts.read, self._target, copy, self._count_and_throttle)
+        outcome = await self._run_with_retries(copy.key, read, copy.etag)
+        return outcome if isinstance(outcome, FailedObject) else False
+
     async def _create_comparison(
-        self, scrutinize: Callable[[RemoteObject, RemoteObject], Scrutiny]
+        self, scrutinize: Callable[[RemoteObject, RemoteObject], Scrutiny], *, read_bytes_max: int | None = None
     ) -> ObjectComparison:
         return ObjectComparison(
             self._source,
@@ -248,6 +264,8 @@ class MirrorSweep(Sweep):
             needs_encryption=self._spec.encryption,
             adopts=True,
             passing=self._count_and_throttle,
+            verdicts=self._ledger.verdicts,
+            read_bytes_max=read_bytes_max,
         )
 
     async def _announce_copies(self, due: Sequence[Mismatch]) -> None:

@@ -12,6 +12,7 @@ from dwd.meta.core.control.job_rows import JobState, arguments_of
 from dwd.meta.core.control.records.commands import RecordRow, RecordsAnswer
 from dwd.meta.core.fencing import Fence
 from dwd.meta.jobs.kinds import JobPlan, LeaseLost
+from dwd.objects.transfer.contents import Verdicts
 from dwd.objects.transfer.core.progress import SweepProgress, decode_status
 from dwd.objects.transfer.core.target_history import TargetHistory
 from dwd.objects.transfer.differences import list_differences
@@ -78,7 +79,7 @@ async def prune(source, target):
     arguments = {**PAIR, "every": "10", "delete": "yes"}
     history = TargetHistory(accepted_ms=2**62)
     ledger = Mock(load_history=AsyncMock(return_value=history), finish_page=AsyncMock(), encode_cursor=lambda _: b"")
-    ledger.tally, ledger.uploads = SweepProgress(), {}
+    ledger.tally, ledger.uploads, ledger.verdicts = SweepProgress(), {}, Verdicts()
     ledger.find_objection = AsyncMock(return_value="")
     job = SoloJob(JobPlan(steps=("follow",)), arguments)
     sweep = MirrorSweep(job, (source, target), read_spec(arguments), ledger=ledger, rate=None)
