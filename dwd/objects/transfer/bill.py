@@ -28,6 +28,7 @@ def describe_mirror_bill(spec: MirrorSpec, count: Count) -> tuple[str, str]:
     if spec.outward:
         large = min(count.objects, count.bytes // SMALL_BYTES_MAX)  # each is looked up after its copy
         first = _format_units(count, writes=transfers + 2 * listings, reads=large, sent=count.bytes)
+        first += "; if it uses SSE-KMS and returns no checksums, each copy is also fetched once"
         month, change = _format_units(count, writes=checks), "a write, up to 3 reads and its bytes"
     else:
         first = _format_units(count, writes=listings, reads=transfers, fetched=count.bytes)
