@@ -17,7 +17,7 @@ ALLOWED = {
     """,
     "files of the kernel, of Kubernetes or of the package": """
         dwctl/commands/features/audit/exports.py dwctl/manual.py dwd/api/admin/rpc/status.py
-        dwd/base/requirements.py dwd/features/diagnosis/system.py dwd/features/drills/scratch/
+        dwd/base/requirements.py dwd/features/diagnosis/installation.py dwd/features/drills/scratch/
         dwd/features/upgrade/kubernetes/api.py dwd/node/processes/build.py dwd/runtime/
     """,
     "files that dwd or dwctl wrote for itself": """

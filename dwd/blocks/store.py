@@ -20,7 +20,6 @@ from dwd.base.ids import BLOCK_ID_BYTES, BlockId, DeviceId, hex_id, stamp_from_u
 from dwd.base.limits import PACKED_BLOCK_BYTES_MAX, SMALL_BLOCK_BYTES
 from dwd.base.policy import Goal, Policy, Tier
 from dwd.base.units import MIB, counted
-from dwd.blocks import telemetry
 from dwd.blocks.batch_reads import ReadResult, WantedBlock, read_or_skip, read_singly
 from dwd.blocks.codec import encode
 from dwd.blocks.devices.fragments import Fragments, Purpose
@@ -55,6 +54,7 @@ from dwd.meta.disk.reclaiming import SpaceWaiter
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.files import Buffer
 from dwd.runtime.observability import tracing
+from dwd.runtime.observability.metrics import Audience, counter, histogram
 from dwd.runtime.tasks import Tasks
 
 REFUSERS_SHOWN = 5
@@ -67,6 +67,32 @@ PROBE_KEY = ".dwd-readiness-probe"
 """The owner's key for a block that only tests whether writes work, and is never committed."""
 _STAMP_BYTES = 8
 _log = structlog.get_logger("dwd.blocks")
+WRITE_SECONDS = histogram(
+    "dwd.blocks.write.duration",
+    "Time until a block is durable on all its devices",
+    "s",
+    labels=("scheme",),
+    needed_by=Audience.ON_CALL,
+)
+READ_SECONDS = histogram(
+    "dwd.blocks.read.duration", "Time to read from a block", "s", labels=("scheme",), needed_by=Audience.ON_CALL
+)
+WRITTEN = counter("dwd.blocks.written", "Block bytes written, before erasure coding", "By", needed_by=Audience.PLANNERS)
+READ = counter("dwd.blocks.read", "Bytes read from blocks", "By", needed_by=Audience.PLANNERS)
+ERRORS = counter(
+    "dwd.blocks.errors",
+    "Blocks that could not be read or written",
+    "{error}",
+    labels=("operation", "code"),
+    needed_by=Audience.ON_CALL,
+)
+STOOD_IN = counter(
+    "dwd.blocks.writes.fallback",
+    "Blocks written with a fallback profile because too few devices were up",
+    "{block}",
+    labels=("wanted", "scheme"),
+    needed_by=Audience.ON_CALL,
+)
 
 
 @frozen
@@ -141,10 +167,10 @@ class ErasureBlockStore:
                         raise
                     stored = await self._options.space_waiter.retry(write, refusal, deadline)
         except DwError as error:
-            telemetry.ERRORS.add(operation="write", code=error.code)
+            ERRORS.add(operation="write", code=error.code)
             raise
-        telemetry.WRITE_SECONDS.record(self._clock.monotonic() - began, scheme=stored.profile)
-        telemetry.WRITTEN.add(len(data))
+        WRITE_SECONDS.record(self._clock.monotonic() - began, scheme=stored.profile)
+        WRITTEN.add(len(data))
         return stored
 
     async def store_as(self, data: Buffer, scheme: Profile, *, owner: Owner, deadline: float) -> StoredBlock:
@@ -197,7 +223,7 @@ class ErasureBlockStore:
             if scheme.scheme == wanted.scheme:
                 return stored
             if owner.key != PROBE_KEY:  # the count raises an alert about users' objects
-                telemetry.STOOD_IN.add(1, wanted=wanted.scheme, scheme=scheme.scheme)
+                STOOD_IN.add(1, wanted=wanted.scheme, scheme=scheme.scheme)
             return replace(stored, wanted=wanted.scheme)
         can_enable = (
             not is_fixed and self._judge_one_node_write(wanted, owner.bucket, refusers) is Permission.NOT_ENABLED
@@ -378,10 +404,10 @@ class ErasureBlockStore:
                 else:
                     views = await self.reader.read(block, owner=owner, offset=offset, length=length, deadline=deadline)
         except DwError as error:
-            telemetry.ERRORS.add(operation="read", code=error.code)
+            ERRORS.add(operation="read", code=error.code)
             raise
-        telemetry.READ_SECONDS.record(self._clock.monotonic() - began, scheme=block.profile)
-        telemetry.READ.add(length)
+        READ_SECONDS.record(self._clock.monotonic() - began, scheme=block.profile)
+        READ.add(length)
         return views
 
     async def read_many(
@@ -398,7 +424,7 @@ class ErasureBlockStore:
             await read_or_skip(self._batch_readers[purpose], rows, deadline=now + BATCH_SHARE * (deadline - now))
         )
         assembled = [None if is_remote_tier(row.profile) else next(batch) for row, _ in blocks]
-        telemetry.READ.add(sum(len(view) for views in assembled for view in views or ()))
+        READ.add(sum(len(view) for views in assembled for view in views or ()))
         left = [wanted for wanted, views in zip(blocks, assembled, strict=True) if views is None]
         singles = iter(await read_singly(self, left, deadline=deadline))
         return [next(singles) if views is None else views for views in assembled]

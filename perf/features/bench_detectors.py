@@ -18,8 +18,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from dwd.base.units import MIB, format_bytes
-from dwd.features.compliance.classification.core.card_scanner import CardScanner
-from dwd.features.compliance.classification.core.detectors import CARDS, DETECTORS, SAMPLE_BYTES, detect
+from dwd.features.compliance.classification.core.detectors import CARDS, DETECTORS, SAMPLE_BYTES, CardScanner, detect
 
 WHOLE = "card number, whole file"
 VALUES = 100_000

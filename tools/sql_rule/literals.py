@@ -27,7 +27,7 @@ FOREIGN = {
         "table",
         "columns",
     },  # parts of the caller's COPY, before the guard's check
-    "dwd.features.sql.worker.postgres.placeholders": {
+    "dwd.features.sql.worker.postgres.introspection": {
         "uses"
     },  # the names of the caller's parameters, before that check
 }

@@ -3,7 +3,7 @@
 A device can return with less data, for example from an old disk image or with damaged volumes. Reads might not notice
 for a long time, so each shard leader checks while it scans its rows (`dwd.blocks.healing.walker`). The check runs after
 a device or node comes up, after a leader change, and daily. Repair then rebuilds what is missing. In a large shard, the
-check resumes after a restart (`dwd.blocks.healing.presence_passes`).
+check resumes after a restart (`dwd.blocks.healing.shard_scans`).
 
 The check uses only the devices' indexes, which a large shard goes through in their own order.
 Fragments are read only to recover a block that is otherwise unreadable.

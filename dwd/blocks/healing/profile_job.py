@@ -10,6 +10,13 @@ Objects stored inline in the metadata have no blocks, and are unaffected.
 The job skips blocks that already match, so it can safely resume from any position. It also skips blocks that are
 concurrently deleted, overwritten or repaired, and repeats the scan until nothing is left. Unreadable blocks do not stop
 the scan, but the job fails at the end and lists them.
+
+The option `convert` says whether the job also re-encodes the existing blocks.
+Background repair would re-encode them too, unless the auto-convert setting is off. A job that must not convert existing
+blocks therefore turns the setting off.
+
+The remaining time is estimated from the blocks converted so far. Shards can differ widely, so each is measured by
+itself. Within a shard, the scan meets blocks in random order.
 """
 
 from __future__ import annotations
@@ -23,15 +30,13 @@ from dwd.base.bills import format_bill
 from dwd.base.blocks import StoredBlock, compute_scanned_share
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, Corrupt, DwError, InvalidArgument, NotFound, Unavailable
-from dwd.base.estimates import Work
+from dwd.base.estimates import Speed, Work
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, BlockId, GroupId
-from dwd.base.limits import BLOCK_BYTES
+from dwd.base.limits import BLOCK_BYTES, SMALL_BLOCK_BYTES
 from dwd.base.policy import AUTO, CRITICALITIES, TIERS, Policy, tier_name
 from dwd.base.settings.declaration import TIER
 from dwd.base.units import counted, format_bytes
-from dwd.blocks.healing import convert_option
-from dwd.blocks.healing.conversion_time import ConversionTime, build_scan_work, estimate_outdated
 from dwd.blocks.healing.core.repair_time import (
     REENCODE_SPEED,
     ROWS_PER_SECOND,
@@ -41,10 +46,11 @@ from dwd.blocks.healing.reencode import Reencoder, ReencodeResult, target_profil
 from dwd.blocks.placement.core.choice import Choice, validate
 from dwd.blocks.placement.core.classes import STORAGE_CLASSES
 from dwd.blocks.placement.core.conversion import is_auto
-from dwd.blocks.placement.core.profiles import Profile, parse_scheme
+from dwd.blocks.placement.core.profiles import Profile, parse_scheme, scheme_for
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.blocks.placement.goals import policy_of
 from dwd.blocks.placement.policies import choose_for_layout, class_remote_tier, layout_domains
+from dwd.blocks.placement.settings import AUTO_CONVERT
 from dwd.blocks.placement.stored import count_tolerated_failures
 from dwd.blocks.placement.topology import Topology
 from dwd.blocks.store import ErasureBlockStore
@@ -52,10 +58,12 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.control.commands import SetBucketPolicy
 from dwd.meta.core.control.queries import GetBucket
 from dwd.meta.core.control.rows import BucketRow, BucketState
+from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
 from dwd.meta.core.shard.commands import ReplaceBlock, UnsealBucket, UpdateBlock
 from dwd.meta.core.shard.queries import FROM_THE_START, BucketBlocks, GetCounts, GetHoldings, Holding
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.meta.jobs.kinds import JobKind, JobPlan, LeaseLost, RunningJob
+from dwd.meta.jobs.time_left import TimeLeft, read_seconds_left
 from dwd.meta.trash.buckets import is_owned_by_deleted_bucket
 from dwd.meta.usage import iter_bucket_usage, usage_in
 from dwd.runtime.pacing import TokenBucket
@@ -158,8 +166,7 @@ class ProfileKind(JobKind):
                 f"failures tolerated: {now} now, {afterwards} afterwards",
                 "existing objects are re-encoded and stay readable" if convert else "existing objects are not changed",
             ),
-            warnings=_list_warnings(before, after)
-            + convert_option.list_warnings(self._meta, row.name, policy, convert=convert),
+            warnings=_list_warnings(before, after) + list_warnings(self._meta, row.name, policy, convert=convert),
             estimates=tuple(estimates),
             total=total,
             unit="blocks",
@@ -196,7 +203,7 @@ class ProfileKind(JobKind):
         row = await self._read_active_bucket(job.arguments["bucket"])
         policy, convert = parse_policy_arguments(row.policy, job.arguments)
         if is_auto(policy) and not convert:  # before the policy, which would start repair's conversions
-            await convert_option.disable_auto_convert(job)
+            await disable_auto_convert(job)
         await job.control(
             SetBucketPolicy(
                 name=row.name,
@@ -208,7 +215,7 @@ class ProfileKind(JobKind):
             )
         )
         if is_auto(policy) and convert:
-            await convert_option.reset_auto_convert(self._meta, job)
+            await reset_auto_convert(self._meta, job)
 
     async def _notify_shards(self, job: RunningJob) -> None:
         _ = await self._require_unchanged_policy(job)
@@ -420,6 +427,62 @@ def parse_policy_arguments(policy: Policy, arguments: Mapping[str, str]) -> tupl
     return requested, _FLAGS[convert or "yes"]
 
 
+def list_warnings(meta: MetaClient, bucket: str, policy: Policy, *, convert: bool) -> tuple[str, ...]:
+    """Returns a warning to show the operator if the job will change the bucket's auto-convert setting."""
+    if is_auto(policy) and not convert:
+        return (f"the bucket's {AUTO_CONVERT.name} is turned off: stored objects gain no protection from new devices",)
+    if is_auto(policy) and _is_auto_convert_off(meta, bucket):
+        return (f"the bucket's {AUTO_CONVERT.name} returns from off to the cluster's value",)
+    return ()
+
+
+async def disable_auto_convert(job: RunningJob) -> None:
+    await _write_setting(job, "off")
+
+
+async def reset_auto_convert(meta: MetaClient, job: RunningJob) -> None:
+    """Returns the bucket's auto-convert setting to the cluster's value, if the bucket has it turned off."""
+    if _is_auto_convert_off(meta, job.arguments["bucket"]):
+        await _write_setting(job, "")
+
+
+class ConversionTime:
+    """Follows one scan. `shards` holds the work that each shard has left, and `later` that of the further scans.
+
+    The scan resumes at `share` of its first shard. `bytes_per_second` is the job's rate limit.
+    """
+
+    def __init__(self, shards: Mapping[GroupId, Work], later: Work, *, share: float, bytes_per_second: float) -> None:
+        self._shards, self._later = shards, later
+        self._start = min(shards, default=0), share
+        rate = min(REENCODE_SPEED.bytes_per_second, bytes_per_second or REENCODE_SPEED.bytes_per_second)
+        self._time_left = TimeLeft(Speed(objects_per_second=REENCODE_SPEED.objects_per_second, bytes_per_second=rate))
+
+    def estimate_seconds(self, group: GroupId, share: float, now: float) -> int | None:
+        """Records that the scan has passed `share` of this shard. Returns None until a speed has been measured."""
+        first, first_share = self._start
+        at_start = 1 - first_share if group == first else 1.0
+        rest, here = (1 - share) / at_start if at_start else 0.0, self._shards.get(group, Work())
+        left = sum((work for number, work in self._shards.items() if number > group), self._later)
+        left += Work(objects=here.objects * rest, bytes=here.bytes * rest)
+        seconds = read_seconds_left(self._time_left.build_cursor(left, now))
+        return None if seconds is None else int(seconds)
+
+
+def estimate_outdated(holdings: Sequence[Holding], stored_bytes: int, wanted: Profile) -> Work:
+    """Returns about how much must be re-encoded. Small blocks that are already replicas stay as they are."""
+    small, large_max = scheme_for(wanted, 0).scheme, stored_bytes // SMALL_BLOCK_BYTES
+    outdated = (held for held in holdings if held.profile != wanted.scheme)
+    blocks = sum(min(held.blocks, large_max) if held.profile == small else held.blocks for held in outdated)
+    converted = sum(held.blocks for held in holdings if held.profile == wanted.scheme)
+    return Work(objects=blocks, bytes=stored_bytes * blocks / (blocks + converted) if blocks else 0)
+
+
+def build_scan_work(rows: float) -> Work:
+    """Returns the re-encoding work that takes as long as scanning so many rows."""
+    return Work(objects=rows * REENCODE_SPEED.objects_per_second / ROWS_PER_SECOND)
+
+
 def _format_policy(policy: Policy) -> str:
     words = [policy.profile or AUTO]
     if policy.profile in {"", AUTO}:
@@ -453,3 +516,12 @@ def _unreadable_error(walk: Walk) -> Corrupt:
         f"{counted(walk.unreadable_count, 'unreadable block was', 'unreadable blocks were')} not converted: {ids}",
         hint="bring the devices back online, or check `dwctl heal damaged`; then start the job again",
     )
+
+
+def _is_auto_convert_off(meta: MetaClient, bucket: str) -> bool:
+    return meta.view.topology().setting(AUTO_CONVERT.key(bucket=bucket)) == "off"
+
+
+async def _write_setting(job: RunningJob, value: str) -> None:
+    edit = SettingEdit(key=AUTO_CONVERT.key(bucket=job.arguments["bucket"]), value=value)
+    await job.control(ChangeSettings(edits=(edit,), by="bucket.profile"))

@@ -1,6 +1,6 @@
 """Finds out at once whether a device came back with less data than the metadata of a shard expects.
 
-The scan that checks every fragment takes hours in a large shard (`dwd.blocks.healing.presence_passes`), and a restart
+The scan that checks every fragment takes hours in a large shard (`dwd.blocks.healing.shard_scans`), and a restart
 must not leave the counts unknown for that long. A sample of each returning device's blocks is therefore checked first.
 
 A device is *suspect* from the moment when it comes up. It stays so until it passes the sample, or until a scan has

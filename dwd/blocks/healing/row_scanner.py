@@ -6,24 +6,32 @@ fragments already match the newest layout, the scan just updates the epoch in it
 A scan in placement order reads every row, in the order of the table. A scan in ID order (`dwd.blocks.healing.id_order`)
 reads only the rows that may need something: those that are marked for repair, lack a fragment, or lie in a partition
 whose blocks need repair.
+
+What a block needs depends only on its partition, its scheme, its layout and its marks, so a scan of millions of rows
+has only thousands of different answers. Rows that are stored alike are therefore assessed once.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from typing import NamedTuple
+
+import structlog
 
 from dwd.base.blocks import StoredBlock, get_placement_bits
 from dwd.base.clock import Clock
 from dwd.base.frozen import frozen
-from dwd.base.ids import BlockId, DeviceId, GroupId, LogIndex, NodeId
+from dwd.base.ids import BlockId, DeviceId, GroupId, LayoutEpoch, LogIndex, NodeId
+from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.healing.auto_profiles import AutoProfiles
 from dwd.blocks.healing.core.needs import (
     BlockNeeds,
     ClusterState,
     Urgency,
     add_conversion,
+    assess_block,
     choose_rebuild_target,
 )
 from dwd.blocks.healing.counts import WalkCounts
@@ -31,11 +39,12 @@ from dwd.blocks.healing.heal_queue import HealQueue, Item
 from dwd.blocks.healing.id_order import IdOrder, Listed
 from dwd.blocks.healing.inventory import Candidate
 from dwd.blocks.healing.presence import Presence
-from dwd.blocks.healing.verdicts import Verdict, Verdicts, judge_row, map_device_nodes
+from dwd.blocks.placement.core.layout import partition_of
+from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.blocks.placement.topology import DeviceHealth, Topology
 from dwd.meta.catalogue import BlockCatalogue
-from dwd.meta.core.shard.queries import FROM_THE_START
+from dwd.meta.core.shard.queries import FROM_THE_START, BlockKind
 from dwd.meta.core.shard.rows import OwnedBlock
 
 PAGE_SECONDS = 10.0
@@ -55,6 +64,16 @@ UNREADABLE = -1
 """The loss tolerance reported for an unreadable block."""
 
 _INDEXES = tuple(bytes((index,)) for index in range(256))
+VERDICTS_MAX = 16_384
+
+_log = structlog.get_logger("dwd.blocks")
+
+
+class Verdict(NamedTuple):
+    """What a block needs, ignoring conversions, and the device of each of its fragments."""
+
+    needs: BlockNeeds
+    places: Mapping[int, DeviceId]
 
 
 @dataclass(slots=True, kw_only=True)
@@ -118,6 +137,53 @@ class Walk:
 
     def has_passed(self, block: BlockId) -> bool:
         return bool(self.after) and (get_placement_bits(block), block) <= (get_placement_bits(self.after), self.after)
+
+
+class Verdicts:
+    """A cache of `judge_row`. Call `prepare` before each run of judgments, and do not await anything during the run."""
+
+    _topology: Topology
+    _world: ClusterState
+
+    def __init__(self) -> None:
+        self._inputs: object = None
+        self._nodes: dict[DeviceId, NodeId] = {}
+        self._partitions: dict[LayoutEpoch, int] = {}
+        self._verdicts: dict[Hashable, Verdict] = {}
+
+    def prepare(self, topology: Topology, world: ClusterState) -> None:
+        """Sets the state of the cluster, and forgets all verdicts if that has changed."""
+        self._topology, self._world, self._nodes = topology, world, map_device_nodes(topology)
+        if (inputs := (world, self._nodes, topology.layout().epoch)) != self._inputs:
+            self._inputs = inputs
+            self._partitions.clear()
+            self._verdicts.clear()
+
+    def judge(self, row: StoredBlock) -> Verdict | None:
+        partition = self._find_partition(row.block, row.layout_epoch)
+        key = (partition, row.profile, row.layout_epoch, row.handoffs, row.missing, row.wanted)
+        if (verdict := self._verdicts.get(key)) is None:
+            verdict = judge_row(self._topology, row, self._world, self._nodes)
+            if len(self._verdicts) >= VERDICTS_MAX:
+                self._verdicts.clear()
+            if verdict is not None and partition is not None:
+                self._verdicts[key] = verdict
+        return verdict
+
+    def judge_unmarked(self, block: BlockId, kind: BlockKind) -> Verdict | None:
+        """Judges a block that is not marked for repair, without its row."""
+        key = (self._find_partition(block, kind.layout_epoch), kind.profile, kind.layout_epoch, (), (), "")
+        return self._verdicts.get(key) or self.judge(
+            StoredBlock(block=block, profile=kind.profile, length=1, crc32c=0, layout_epoch=kind.layout_epoch)
+        )
+
+    def _find_partition(self, block: BlockId, epoch: LayoutEpoch) -> int | None:
+        """Returns the block's partition in its own or the newest layout, whichever has more partitions."""
+        if epoch not in self._partitions:
+            if (layout := self._topology.layout_of(epoch)) is None:
+                return None
+            self._partitions[epoch] = max(layout.partitions, self._topology.layout().partitions)
+        return partition_of(block, self._partitions[epoch])
 
 
 @frozen
@@ -299,6 +365,25 @@ class RowScanner:
         walk.met_down_device |= bool(down_since) or None in views
         exposed_since = walk.exposed_before.get(row.block, now) if needs.exposed else now
         return min(exposed_since, max(down_since, default=now), now)
+
+
+def map_device_nodes(topology: Topology) -> dict[DeviceId, NodeId]:
+    return {device: view.node for device, view in topology.devices().items()}
+
+
+def judge_row(
+    topology: Topology, row: StoredBlock, world: ClusterState, nodes: Mapping[DeviceId, NodeId]
+) -> Verdict | None:
+    """Assesses one row. Returns None if this node lacks the block's layout."""
+    layout, fragments = topology.layout_of(row.layout_epoch), parse_scheme(row.profile).fragments
+    if layout is None:
+        _log.warning(
+            "block has an unknown layout", block=row.block.hex(), epoch=row.layout_epoch, hint="see `dwctl layout show`"
+        )
+        return None
+    places, intended = locate_fragments(topology, row), layout.assigned_devices(row.block, fragments)
+    target = topology.layout().assigned_devices(row.block, fragments)
+    return Verdict(assess_block(row, places, intended, target, world, nodes), places)
 
 
 def _is_on_devices(owned: OwnedBlock) -> bool:

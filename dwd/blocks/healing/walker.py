@@ -36,10 +36,9 @@ from dwd.blocks.healing.counts import BUCKETS_MAX, HealthCounts, Protection, Wal
 from dwd.blocks.healing.heal_queue import QUEUE_MAX, HealQueue
 from dwd.blocks.healing.inventory import Inventory, ShardInventory
 from dwd.blocks.healing.presence import Presence
-from dwd.blocks.healing.presence_passes import PresencePasses
 from dwd.blocks.healing.returned_devices import ReturnedDevices, list_recent_returns
 from dwd.blocks.healing.row_scanner import PAGE_SECONDS, REST_SHARE, RowScanner, Walk
-from dwd.blocks.healing.shard_scans import ShardScans
+from dwd.blocks.healing.shard_scans import PresencePasses, ShardScans
 from dwd.blocks.placement.core.domains import compute_tolerance
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.placement.policies import layout_domains

@@ -25,26 +25,30 @@ from dwd.api.admin.settings.changes import parse_edit
 from dwd.api.plugins import registry
 from dwd.api.plugins.access import PREFIX
 from dwd.api.plugins.registry import CATALOGUE
-from dwd.base.errors import Conflict, SafetyRefused
+from dwd.base.errors import Conflict, Corrupt, SafetyRefused
 from dwd.base.ids import parse_job_name
 from dwd.base.job_arguments import normalize_choices
 from dwd.base.regions import Region
 from dwd.base.replication import Replication, decode_replication
 from dwd.base.settings.proposal import Proposal
+from dwd.base.units import counted
+from dwd.base.versions import LockMode
 from dwd.features.alerting.core.matchers import all_match
 from dwd.features.alerting.core.typed_matchers import parse_alert_matchers
 from dwd.features.alerting.engine.core.overrides import rule_named
 from dwd.features.alerting.wiring import alert_service
 from dwd.features.approvals.alerts import REMOVED, RULES
-from dwd.features.approvals.bucket_settings import assess_document
 from dwd.features.approvals.core.operation import Threat, Treatment
-from dwd.features.approvals.declarations import find_declared_treatment
+from dwd.features.approvals.declarations import HARMLESS_DOCUMENTS, find_declared_treatment
 from dwd.features.approvals.signals import LABELS
 from dwd.features.approvals.trash import list_shortened_periods
 from dwd.features.context import FeatureContext
+from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, VERSIONING
 from dwd.net.keys import vault
 from dwd.net.middleware.guard import Change, DocumentChange
 from dwd.net.middleware.request import Request
+from dwd.objects.core.lifecycle_rules import LIFECYCLE, decode_rules
+from dwd.objects.core.object_lock import LockRule, decode_rule
 from dwd.regions.approval_delay import DELAY, read_delay_seconds
 
 BYPASS, URGENT = Treatment.BYPASS, Treatment.URGENT
@@ -496,3 +500,57 @@ JOBS: Mapping[str, Callable[[Mapping[str, str]], Threat | None]] = {
     ),
 }
 """The assessors of jobs. Each takes the job's arguments and `force`, of which a missing one is empty."""
+
+
+def assess_document(change: DocumentChange) -> Threat | None:
+    """Returns the threat of a change. An undeclared or damaged document can be replaced at once, but not silently."""
+    if change.before == change.after or change.kind in HARMLESS_DOCUMENTS:
+        return None
+    try:
+        return DOCUMENTS.get(change.kind, _report_change)(change)
+    except Corrupt:
+        return _report_change(change)
+
+
+def _report_change(change: DocumentChange) -> Threat:
+    return Threat(f"change the {change.kind} configuration of bucket {change.bucket}", treatment=Treatment.URGENT)
+
+
+def _assess_object_lock(change: DocumentChange) -> Threat | None:
+    old, new = decode_rule(change.before) or LockRule(), decode_rule(change.after) or LockRule()
+    if new.mode >= old.mode and new.days >= old.days:
+        return None
+    if new.mode is LockMode.NONE:
+        return Threat(f"remove the default retention of bucket {change.bucket}")
+    retention = f"{new.mode.name.lower()} for {counted(new.days, 'day')}"
+    return Threat(f"lower the default retention of bucket {change.bucket} to {retention}")
+
+
+def _assess_versioning(change: DocumentChange) -> Threat | None:
+    if change.before != ENABLED:
+        return None
+    return Threat(f"suspend the versioning of bucket {change.bucket}", treatment=Treatment.BYPASS)
+
+
+def _assess_lifecycle(change: DocumentChange) -> Threat | None:
+    """Never waits, because applications set their own rules, and nobody can approve the request of an S3 key."""
+    if _list_expirations(change.after) <= _list_expirations(change.before):
+        return None
+    return Threat(f"add or change an expiration rule of bucket {change.bucket}", treatment=Treatment.URGENT)
+
+
+def _list_expirations(document: bytes) -> set[object]:
+    return {
+        (rule.filter, rule.expires, rule.noncurrent_days, rule.noncurrent_kept)
+        for rule in decode_rules(document).rules
+        if rule.enabled and (rule.expires or rule.noncurrent_days is not None or rule.noncurrent_kept)
+    }
+
+
+DOCUMENTS: Mapping[str, Callable[[DocumentChange], Threat | None]] = {
+    LIFECYCLE: _assess_lifecycle,
+    OBJECT_LOCK: _assess_object_lock,
+    VERSIONING: _assess_versioning,
+    "logging": lambda change: _report_change(change) if change.before else None,
+}
+"""The assessor of each kind of document that can remove protection. `threats` judges replication."""

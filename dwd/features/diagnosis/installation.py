@@ -1,8 +1,18 @@
-"""Examines this node's process, directories, file systems and certificates."""
+"""Examines this node's process, directories, file systems and certificates.
+
+The functions that read from Linux block. A sandbox may hide files under /proc and /sys. Unreadable values are omitted
+without an error.
+
+Source: proc(5) and sysfs(5).
+"""
 
 from __future__ import annotations
 
 import asyncio
+import os
+import platform
+import re
+import resource
 import tempfile
 from collections.abc import Callable
 from contextlib import suppress
@@ -11,6 +21,7 @@ from functools import cache, partial
 from pathlib import Path
 
 from dwd.base.clock import Clock
+from dwd.base.disk_sets import get_disk_name, list_disks
 from dwd.base.errors import Busy, Corrupt, DwError
 from dwd.base.frozen import frozen
 from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP
@@ -18,8 +29,8 @@ from dwd.base.machine import Fallback, Listener
 from dwd.base.units import KIB
 from dwd.base.user_files import read_keys
 from dwd.features.context import FeatureContext, per_node
-from dwd.features.diagnosis import benchmarks, system
-from dwd.features.diagnosis.core.machine import Disk, Machine
+from dwd.features.diagnosis import benchmarks
+from dwd.features.diagnosis.core.machine import Disk, Machine, Process
 from dwd.meta.store.databases import get_group_directory, list_stored_groups
 from dwd.meta.store.generations import Generations
 from dwd.net.pki.peers import load_certificate
@@ -27,8 +38,11 @@ from dwd.net.pki.renewal import get_validity_period
 from dwd.runtime import libc, portable
 from dwd.runtime.config.installation import Installation
 from dwd.runtime.disk_probes import Probes
+from dwd.runtime.disks import find_disk_sets
+from dwd.runtime.mounts import find_mount
 from dwd.runtime.os_files import OsFiles
-from dwd.runtime.system_errors import Meaning, classify_errno
+from dwd.runtime.resources import ROOT, cores, memory_bytes, read_kernel_file
+from dwd.runtime.system_errors import Meaning, classify_errno, count_open_descriptors
 
 LOOK_SECONDS = 3.0
 SYNC_SAMPLES = 5
@@ -48,7 +62,7 @@ class Examiner:
         """Runs all probes concurrently, for at most LOOK_SECONDS. Disk errors go into the result. Raises DwError."""
         installation = self.installation
         process, fallbacks, listeners, disks = await asyncio.gather(
-            self.probes.run("process", system.describe_process, seconds=LOOK_SECONDS),
+            self.probes.run("process", describe_process, seconds=LOOK_SECONDS),
             self._probe_fallbacks(),
             asyncio.gather(*map(self._probe_listener, installation.listeners)),
             asyncio.gather(*(self._probe_disk(path, clock) for path in (installation.data, *installation.devices))),
@@ -119,7 +133,7 @@ def _measure_shards(root: Path) -> int:
 
 
 def _inspect_disk(path: Path, clock: Clock) -> Disk:
-    disk = system.describe_disk(path)
+    disk = describe_disk(path)
     try:
         seconds = benchmarks.measure_sync(path, clock, samples=SYNC_SAMPLES).value
         return replace(disk, sync_seconds=seconds, fallbacks=probe_disk_fallbacks(path))
@@ -148,6 +162,60 @@ def probe_disk_fallbacks(directory: Path) -> tuple[Fallback, ...]:
     return tuple(fallback for fallback, fast in works.items() if not fast)
 
 
+def describe_process(root: Path = ROOT) -> Process:
+    """Describes this process. `root` is where /proc and /sys are found."""
+    limit = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
+    try:
+        used = count_open_descriptors()
+    except OSError:
+        used = limit
+    children = _list_children(root)
+    statuses = [read_kernel_file(folder / "status") for folder in (root / "proc/self", *children)]
+    return Process(
+        descriptors_limit=limit,
+        descriptors_open=max([used, *map(_count_descriptors, children)]),
+        memory_limit=memory_bytes(root),
+        resident=sum(_parse_kibibytes(status, "VmRSS") for status in statuses) * KIB,
+        swapped=sum(_parse_kibibytes(status, "VmSwap") for status in statuses) * KIB,
+        cores=cores(root),
+        boot=read_kernel_file(root / "proc/sys/kernel/random/boot_id"),
+        system=f"{platform.system()} {platform.release()} {platform.machine()}, Python {platform.python_version()}",
+    )
+
+
+def _list_children(root: Path) -> list[Path]:
+    """Returns the /proc directory of each gateway worker and device process. They share the daemon's limits."""
+    numbers = read_kernel_file(root / f"proc/self/task/{os.getpid()}/children").split()
+    return [root / "proc" / number for number in numbers]
+
+
+def _count_descriptors(process: Path) -> int:
+    try:
+        return sum(1 for _ in (process / "fd").iterdir())
+    except OSError:  # it has exited, or is sandboxed
+        return 0
+
+
+def describe_disk(path: Path, root: Path = ROOT) -> Disk:
+    """Describes the disk that holds `path`. Raises OSError if the directory is inaccessible."""
+    device, space = path.stat().st_dev, os.statvfs(path)
+    number = f"{os.major(device)}:{os.minor(device)}"
+    block = (root / "sys/dev/block" / number).resolve()
+    if (block / "partition").exists():
+        block = block.parent
+    names = sorted(map(get_disk_name, list_disks(find_disk_sets(path, device, "", root))))
+    chosen = re.search(r"\[(.+)]", read_kernel_file(block / "queue/scheduler"))
+    return Disk(
+        path=str(path),
+        name=block.name if block.exists() else "+".join(names),
+        file_system=_find_file_system(path.resolve(), root),
+        rotational={"0": False, "1": True}.get(read_kernel_file(block / "queue/rotational")),
+        scheduler=chosen[1] if chosen else "",
+        free=space.f_bavail * space.f_frsize,
+        total=(space.f_blocks - space.f_bfree + space.f_bavail) * space.f_frsize,
+    )
+
+
 def _is_supported(attempt: Callable[[], object]) -> bool:
     try:
         attempt()
@@ -158,3 +226,13 @@ def _is_supported(attempt: Callable[[], object]) -> bool:
             raise
         return False
     return True
+
+
+def _find_file_system(path: Path, root: Path) -> str:
+    mount = find_mount(path, read_kernel_file(root / "proc/self/mountinfo"))
+    return "" if mount is None else mount.file_system
+
+
+def _parse_kibibytes(status: str, name: str) -> int:
+    match = re.search(rf"^{name}:\s*(\d+) kB", status, re.MULTILINE)
+    return int(match[1]) if match else 0

@@ -5,8 +5,7 @@ from __future__ import annotations
 from dwd.base.ids import NodeId
 from dwd.base.units import DAY_SECONDS
 from dwd.features.context import FeatureContext, per_node
-from dwd.features.vulnerabilities.api.cluster import ClusterScans
-from dwd.features.vulnerabilities.api.servicer import AdvisoriesServicer
+from dwd.features.vulnerabilities.api.cluster import AdvisoriesServicer, ClusterScans
 from dwd.features.vulnerabilities.config import Advisories
 from dwd.features.vulnerabilities.inputs import Offline
 from dwd.features.vulnerabilities.local_scan import LocalScan

@@ -4,6 +4,14 @@ Any node can do so, because all progress is recorded in the metadata shards.
 
 Invariants: an object's bytes are stored on devices before its metadata references them. A version is acknowledged
 (`Reception.TAKEN`) only after the shard has committed it.
+
+A partial replica is a region that stores only part of a bucket, and it must not serve outdated versions. Replication
+rules select the versions that it gets. Once it stores a key, it must also get the key's newer versions, even if no rule
+selects them. Those versions are therefore offered without their content, and the receiver requests the content if it
+stores an earlier version.
+
+That check fails if the earlier version is still in flight. To cover this case, the partial replica offers every version
+that it accepts back to its sender. A region with the whole bucket responds by queuing the key's later versions again.
 """
 
 from __future__ import annotations
@@ -26,8 +34,9 @@ from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.bundles.commands import BUNDLE_CLOSED
 from dwd.meta.core.shard.queries import HeadObject
 from dwd.meta.core.shard.replication.commands import MergeRemote, SettleDebts, StageRemote
+from dwd.meta.core.shard.replication.filters import version_sort_key
 from dwd.meta.core.shard.replication.merge import make_locked_error
-from dwd.meta.core.shard.replication.queries import FindEntries, GetArrived
+from dwd.meta.core.shard.replication.queries import FindEntries, FindRelatives, GetArrived
 from dwd.meta.core.shard.replication.rows import Debt, SharedEntry, Slot
 from dwd.meta.core.stored_texts import reword_error
 from dwd.objects.class_retention import retention_classes, with_class_lock
@@ -35,7 +44,7 @@ from dwd.objects.context import Context
 from dwd.objects.core.headers import decode_if_extended
 from dwd.objects.upload import Target, may_take_effect
 from dwd.regions.membership.ports import Links
-from dwd.regions.replication import partial, payload_codec, replacements
+from dwd.regions.replication import payload_codec, replacements
 from dwd.regions.replication.horizon_check import HorizonCheck
 from dwd.regions.replication.messages import (
     OFFERED_MAX,
@@ -49,7 +58,7 @@ from dwd.regions.replication.messages import (
     Piece,
     error_to_ack,
 )
-from dwd.regions.replication.shard_config import find_drop_job
+from dwd.regions.replication.shard_config import find_drop_job, try_get_replication
 from dwd.regions.replication.staging_order import StagingOrder
 from dwd.runtime.concurrency import for_each_concurrent
 from dwd.runtime.observability.metrics import Audience, counter
@@ -201,9 +210,9 @@ class Receiver:
     async def _receive_change(
         self, sender: Region, row: BucketRow, one: Offered, here: Register | None, deadline: float
     ) -> Acknowledgement:
-        await partial.queue_later_versions(self._meta, row.name, sender, one, deadline=deadline)
+        await queue_later_versions(self._meta, row.name, sender, one, deadline=deadline)
         if merge(here, one.register) == here or (
-            one.left_out and not await partial.has_same_or_earlier(self._meta, row.name, one, here, deadline=deadline)
+            one.left_out and not await has_same_or_earlier(self._meta, row.name, one, here, deadline=deadline)
         ):
             return TAKEN
         if await replacements.must_await_replacement(self._meta, row.name, one, sender.number, deadline=deadline):
@@ -236,7 +245,7 @@ class Receiver:
             versioning=row.versioning,
             slot=one.slot.name,
             register=one.register,
-            source=partial.choose_source_region(self._meta, row.name, sender, one).number,
+            source=choose_source_region(self._meta, row.name, sender, one).number,
             vouched=one.vouched,
             content=content,
             inline=inline,
@@ -389,3 +398,56 @@ def unknown_bucket_error(bucket: str) -> Unavailable:
         f"the region does not have bucket {bucket} yet, or has a different bucket with that name",
         hint="run `dwctl region accounts` for details",
     )
+
+
+async def has_same_or_earlier(
+    meta: MetaClient, bucket: str, one: Offered, here: Register | None, *, deadline: float
+) -> bool:
+    """Returns whether this region stores the offered version `one`, or an earlier version of the same key."""
+    if here is not None and not here.deleted:
+        return True
+    return any(ahead < 0 for ahead, _ in await _find_key_versions(meta, bucket, one, deadline))
+
+
+async def queue_later_versions(meta: MetaClient, bucket: str, sender: Region, one: Offered, *, deadline: float) -> None:
+    """If the sender stores only part of the bucket, queues newer changes to the offered key for that sender.
+
+    These are the key's next and newest versions, and later edits of the offered version.
+    """
+    settings, federation = try_get_replication(meta.view, bucket), meta.view.federation()
+    if settings is None or not settings.rules or federation is None or one.register.deleted:
+        return
+    if settings.is_filtered(sender) and settings.is_full_replica(federation.own):
+        retries = tuple(
+            Debt(slot=entry.slot, changed=entry.changed, forced=True)  # it may be older than the tombstones there
+            for ahead, entry in await _find_key_versions(meta, bucket, one, deadline)
+            if ahead > 0 or (ahead == 0 and merge(one.register, entry.register) != one.register)
+        )
+        if retries:
+            command = SettleDebts(bucket=bucket, region=sender.number, owed=retries)
+            await meta.shard(meta.view.group_of(bucket, one.slot.key), command, deadline=deadline)
+
+
+def choose_source_region(meta: MetaClient, bucket: str, sender: Region, one: Offered) -> Region:
+    """Returns the region to record as a received version's source. The version is not offered to that region.
+
+    Normally this is the sender. A partial replica names itself, so that it offers the version back to the sender.
+    """
+    settings, federation = try_get_replication(meta.view, bucket), meta.view.federation()
+    if settings is None or not settings.rules or federation is None or one.register.deleted:
+        return sender
+    return federation.own if settings.is_filtered(federation.own) else sender
+
+
+async def _find_key_versions(
+    meta: MetaClient, bucket: str, offered: Offered, deadline: float
+) -> list[tuple[int, SharedEntry]]:
+    """Returns local versions of the offered key, each with a number that orders it against the offered version.
+
+    The number is negative for an earlier version, positive for a later one, and 0 for the same version.
+    """
+    if not (rank := version_sort_key(offered.slot, offered.register.client_dot)):
+        return []
+    query = FindRelatives(bucket=bucket, key=offered.slot.key, rank=rank)
+    answer = await meta.read_key(bucket, query.key, query, deadline=deadline)
+    return [(version_sort_key(entry.slot, entry.register.client_dot) - rank, entry) for entry in answer.entries]

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from dwd.cluster.survival.core import fragment_check, loss, metadata_check, write_check
+from dwd.cluster.survival.core import fragment_check, loss, what_if, write_check
 from dwd.cluster.survival.core.verdict import Finding, Need, Outcome
 from tests.sim.survival.run import check_seed
 from tests.support.sampling import by_form
@@ -14,14 +14,14 @@ UNKNOWN = Finding(outcome=Outcome.UNKNOWN, need=Need.FRAGMENTS, text="")
 ONE_DEVICE_FULL_AND_ONE_DOWN = 90
 THIRD_NODE_NOT_IN_THE_LAYOUT = 172
 GOAL_ON_UNEVEN_NODES = 2072
-SUMMARIZE = metadata_check._summarize_group
+SUMMARIZE = what_if._summarize_group
 FAULTS = {
     "shared disks are ignored": (loss, "is_lost_with", lambda sets, lost: False),
     "an old scan proves anything": (fragment_check.FragmentCheck, "_is_proven_by_scan", lambda *_: True),
     "everything is unknown": (fragment_check.FragmentCheck, "check", lambda *_: [UNKNOWN]),
     "fragments fit anywhere": (write_check, "_can_place", lambda *_: True),
     "lagging replicas count": (
-        metadata_check,
+        what_if,
         "_summarize_group",
         lambda group, running: SUMMARIZE(replace(group, lagging=frozenset(), far_behind=frozenset()), running),
     ),

@@ -8,8 +8,7 @@ from typing import Any
 import pytest
 
 from dwctl.commands.features.metrics.figures import format_metric_value
-from dwctl.commands.features.metrics.graph import render_graph
-from dwctl.commands.features.metrics.plot import Curve, plot
+from dwctl.commands.features.metrics.graph import Curve, plot, render_graph
 from dwctl.top import past
 from dwd.pb.admin.v1 import events_pb2
 from dwd.pb.admin.v1 import metrics_pb2 as pb

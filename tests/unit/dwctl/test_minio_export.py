@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from dwctl.migration.buckets import translate_lifecycle
 from dwctl.migration.minio_export import read_buckets, read_iam
-from dwctl.migration.minio_lifecycle import translate_lifecycle
 from dwd.api.s3.core.lifecycle import read_lifecycle
 from dwd.base.errors import InvalidArgument
 from dwd.base.formats.minio_policies import limit_key_policy, translate_minio_policy

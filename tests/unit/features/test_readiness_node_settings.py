@@ -7,7 +7,7 @@ from unittest.mock import Mock
 import pytest
 
 from dwd.base.errors import Unavailable
-from dwd.features.readiness import node_settings
+from dwd.features.readiness import collection
 from dwd.pb.admin.v1.admin_pb2 import ListSettingsReply, Setting
 
 DOMAIN = Setting(section="s3", key="domain", value="s3.test", is_drift=True)
@@ -31,7 +31,7 @@ async def test_standby_is_not_ready_when_another_node_serves_differently(monkeyp
             raise Unavailable("rpc.unavailable", "it does not answer")
         return ListSettingsReply(settings=[DOMAIN, TLS] if name == "n1" else second)
 
-    monkeypatch.setattr(node_settings, "list_node_settings", list_settings)
-    nodes = await node_settings.fetch_node_settings(Mock(), ("n1", "n2", "n3"))
-    weaknesses = node_settings.find_setting_weaknesses(nodes, ["s3.domain"])
+    monkeypatch.setattr(collection, "list_node_settings", list_settings)
+    nodes = await collection.fetch_node_settings(Mock(), ("n1", "n2", "n3"))
+    weaknesses = collection.find_setting_weaknesses(nodes, ["s3.domain"])
     assert [each.problem.partition(";")[0] for each in weaknesses if each.is_warning] == ([problem] if problem else [])

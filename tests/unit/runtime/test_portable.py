@@ -246,7 +246,12 @@ def test_product_calls_nothing_optional_except_through_this_module() -> None:
         r"|\bfcntl\.F_\w*SEAL|\bsignal\.pidfd_|\.exists\(\)"
     )
     # The undo log serves tests only, and the others look into /proc and /sys, where an error does mean absence.
-    exempt = {"runtime/portable.py", "runtime/undo_log.py", "runtime/processes.py", "features/diagnosis/system.py"}
+    exempt = {
+        "runtime/portable.py",
+        "runtime/undo_log.py",
+        "runtime/processes.py",
+        "features/diagnosis/installation.py",
+    }
     exempt.add("runtime/disks.py")
     sources = [
         path for path in (ROOT / "dwd").rglob("*.py") if not {"pb", "testing"} & set(path.parts[len(ROOT.parts) :])

@@ -3,25 +3,27 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from enum import StrEnum
-from pathlib import Path
-from typing import Annotated
+from pathlib import Path, PurePosixPath
+from typing import Annotated, Any
 
 import typer
 
 from dwctl.context import NodeEntry
-from dwctl.diagnosis import perf_page
 from dwctl.gaps import incomplete_error
 from dwctl.output import Output
-from dwctl.session import Client, ContextOption, admin, cluster_status
+from dwctl.session import Client, ContextOption, admin, as_document, cluster_status
+from dwctl.tables import Column, Table, table
 from dwd.base.errors import DeadlineExceeded, DwError, InvalidArgument, PermissionDenied, Unavailable
 from dwd.base.exits import Exit
+from dwd.base.frozen import frozen
 from dwd.base.quantities import parse_bytes
 from dwd.base.short_ids import resolve_id_prefix
 from dwd.base.units import KIB, counted, format_bytes, natural_sort_key
 lazy from dwctl.diagnosis.archive import Archive, new_archive
 lazy from dwctl.diagnosis.collector import Collector
+lazy from dwd.pb.admin.v1 import diagnosis_pb2
 
 app = typer.Typer(no_args_is_help=True)
 
@@ -29,6 +31,12 @@ BUNDLE_BYTES_MIN = 64 * KIB
 MISSING_SHOWN_MAX = 12
 MEASURE_SECONDS = 35.0
 NodesOption = Annotated[list[str] | None, typer.Option("--node", help="Only this node (name or ID); repeatable.")]
+RESULT_COLUMNS = (
+    *("node", Column(name="part", rank=2), "measure", "of", Column(name="found", is_number=True)),
+    *(Column(name="worst", rank=3, is_number=True), Column(name="normal", rank=1, is_number=True)),
+    Column(name="verdict", is_state=True),
+)
+PATH_CHARS_MAX = 16
 
 
 class Part(StrEnum):
@@ -36,6 +44,13 @@ class Part(StrEnum):
     NETWORK = "network"
     CODEC = "codec"
     COMMIT = "commit"
+
+
+@frozen
+class Measured:
+    node: str
+    part: str
+    reply: diagnosis_pb2.MeasurePartReply
 
 
 @app.command(epilog="Example: dwctl debug bundle; dwctl debug bundle n3.tar.gz --node n3")
@@ -99,21 +114,57 @@ def perf(
     Results are compared with typical values. Puts load on one node at a time, for a few seconds. Exits 1 if a
     measurement fails.
     """
-    results: list[perf_page.Measured] = []
+    results: list[Measured] = []
     with admin(context) as client, sink.progress(unit="parts") as bar:
         work = [(node, part) for node in _select_nodes(client, nodes) for part in Part if not only or part in only]
         task = bar.add_task("", total=len(work))
         for node, part in work:
             bar.update(task, description=f"{part} on {node.name}", completed=len(results))
             results.append(_run_benchmark(client, node, part))
-    sink.table(perf_page.build_results_table(results, short=sink.on_terminal), perf_page.results_document(results))
-    for remark in perf_page.format_remarks(results):
+    sink.table(build_results_table(results, short=sink.on_terminal), results_document(results))
+    for remark in format_remarks(results):
         sink.note(remark)
     if any(result.reply.failures for result in results):
         raise typer.Exit(Exit.FAILED)
 
 
-def _run_benchmark(client: Client, node: NodeEntry, part: Part) -> perf_page.Measured:
+def build_results_table(found: Sequence[Measured], *, short: bool) -> Table:
+    """Builds the table of measurements. With `short`, long paths are reduced to their last component."""
+    rows = [
+        (
+            *(result.node, result.part, figure.measure, _shorten_path(figure.target) if short else figure.target),
+            _format_amount(figure.value, figure.unit),
+            _format_amount(figure.worst, figure.unit) if figure.HasField("worst") else "-",
+            f"{'<' if figure.unit == 's' else '>'} {_format_amount(figure.bound, figure.unit)}",
+            "ok" if figure.normal else "slow",
+        )
+        for result in found
+        for figure in result.reply.figures
+    ]
+    return table("figures", RESULT_COLUMNS, rows)
+
+
+def format_remarks(found: Sequence[Measured]) -> Iterator[str]:
+    """Yields the notes below the results table.
+
+    Each piece of advice appears once, with the slow benchmarks that it applies to. Failed measurements follow.
+    """
+    advised: dict[str, dict[str, None]] = {}
+    for result in found:
+        for figure in result.reply.figures:
+            if not figure.normal:
+                advised.setdefault(figure.advice, {})[f"{result.part} of {result.node}"] = None
+    yield from (f"slow: {', '.join(places)}. {advice}" for advice, places in advised.items())
+    yield from (
+        f"not measured: {result.part} of {result.node}: {why}" for result in found for why in result.reply.failures
+    )
+
+
+def results_document(found: Sequence[Measured]) -> dict[str, Any]:
+    return {"measured": [{"node": result.node, "part": result.part} | as_document(result.reply) for result in found]}
+
+
+def _run_benchmark(client: Client, node: NodeEntry, part: Part) -> Measured:
     request = client.diagnosis_pb.MeasurePartRequest(node=node.id, part=part)
     try:
         reply = client.ask(client.diagnosis.MeasurePart, request, seconds=MEASURE_SECONDS)
@@ -121,7 +172,7 @@ def _run_benchmark(client: Client, node: NodeEntry, part: Part) -> perf_page.Mea
         raise
     except DwError as error:
         reply = client.diagnosis_pb.MeasurePartReply(failures=[error.message])
-    return perf_page.Measured(node=node.name, part=part, reply=reply)
+    return Measured(node=node.name, part=part, reply=reply)
 
 
 def _select_nodes(client: Client, wanted: Sequence[str] | None) -> list[NodeEntry]:
@@ -145,3 +196,13 @@ def _select_nodes(client: Client, wanted: Sequence[str] | None) -> list[NodeEntr
     return sorted(
         (node for node in known if not wanted or node.id in selected_ids), key=lambda node: natural_sort_key(node.name)
     )
+
+
+def _format_amount(value: float, unit: str) -> str:
+    if unit != "s":
+        return f"{format_bytes(int(value))}/s"
+    return f"{value * 1000:.{2 if value < 0.001 else 1}f}".removesuffix(".0") + " ms"
+
+
+def _shorten_path(target: str) -> str:
+    return target if len(target) <= PATH_CHARS_MAX else f"…/{PurePosixPath(target).name}"

@@ -15,7 +15,7 @@ from dwctl.output import Output
 from dwctl.plans import HASH_CHARS_SHOWN, fetch_plan, format_plan, planning_timeout
 from dwctl.session import ContextOption, admin, as_document
 from dwctl.upgrades import page
-from dwctl.upgrades.jobs import ROLL, hint_at_next_step
+from dwctl.upgrades.status import ROLL, hint_at_next_step
 from dwd.base.errors import SafetyRefused
 from dwd.base.frozen import frozen
 from dwd.base.quantities import parse_duration

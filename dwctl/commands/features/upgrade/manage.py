@@ -14,8 +14,7 @@ from dwctl.output import Output
 from dwctl.plans import planning_timeout
 from dwctl.session import ContextOption, admin, as_document
 from dwctl.upgrades import page
-from dwctl.upgrades.jobs import ROLL, ROLLBACK, hint_at_next_step
-from dwctl.upgrades.status import fetch_upgrade_status
+from dwctl.upgrades.status import ROLL, ROLLBACK, fetch_upgrade_status, hint_at_next_step
 from dwd.base.errors import DwError
 lazy from dwd.pb.admin.v1 import upgrades_pb2
 

@@ -22,7 +22,7 @@ from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.blocks.placement.goals import GOAL, policy_of, with_goal
 from dwd.blocks.placement.one_node_writes import ONE_NODE_WRITES, Mode, explain_demand
 from dwd.blocks.placement.settings import CLASS_PLACES, DEFAULT_PROFILE
-from dwd.cluster.survival.core.goal_check import require_achievable
+from dwd.cluster.survival.core.forecast import require_achievable
 from dwd.cluster.survival.core.goals import BucketGoal
 from dwd.meta.core.control.lookup import node_name
 from dwd.meta.settings import VERSION_MAX

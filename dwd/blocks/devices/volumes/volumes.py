@@ -1,7 +1,8 @@
 """Appends, reads and deletes fragments in the volumes (append-only files) of one device.
 
-Concurrent appends are written and synced in batches (dwd.runtime.journal). A deletion only appends a tombstone, and
-compaction frees the space later. Index changes are kept in an in-memory map, the *overlay*, until they are flushed.
+Concurrent appends are written and synced in batches by `dwd.runtime.journal`, which calls volumes segments. A deletion
+only appends a tombstone, and compaction frees the space later. Index changes are kept in an in-memory map, the
+*overlay*, until they are flushed.
 
 Invariants:
 * An overlay entry is newer than the index's entry for the same fragment.
@@ -17,6 +18,7 @@ import asyncio
 import contextlib
 from collections.abc import Callable, Sequence
 from concurrent.futures import Executor
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
@@ -34,10 +36,9 @@ from dwd.blocks.devices.volumes.fragment import (
 )
 from dwd.blocks.devices.volumes.index import Checkpoint, FragmentIndex, IndexDamaged, Place
 from dwd.blocks.devices.volumes.open_files import OpenFiles
-from dwd.blocks.devices.volumes.policy import Note, VolumePolicy
-from dwd.blocks.devices.volumes.recovery import Recovered, list_volumes, recover
+from dwd.blocks.devices.volumes.recovery import Recovered, list_volumes, recover, volume_name
 from dwd.blocks.devices.volumes.runs import ForwardReader, read_in_runs
-from dwd.blocks.devices.volumes.sizes import ALLOCATE_BYTES, VOLUME_BYTES
+from dwd.blocks.devices.volumes.sizes import ALLOCATE_BYTES, ALLOCATE_BYTES_MIN, ALLOCATE_SHARE, VOLUME_BYTES
 from dwd.blocks.devices.volumes.verified_read import read_range, verify_content
 from dwd.runtime.files import Buffer, Files
 from dwd.runtime.journal.appender import Appender, Tail
@@ -59,6 +60,59 @@ MOVES_MAX = 3
 
 _NOT_IN_OVERLAY = Place(0, 0, 0, 0)
 """The sentinel for a key that is not in the overlay. Volume 0 never holds a fragment."""
+
+
+@dataclass(slots=True)
+class Note:
+    """Accompanies an append to the journal, and receives the resulting write position.
+
+    The journal's writer thread sets `tail` to the end of the batch that contains the appended data.
+    """
+
+    tail: Tail | None = None
+
+
+class VolumePolicy:
+    """Makes the journal write each of its segments as a volume file."""
+
+    def __init__(self, directory: Path, *, volume_bytes: int, allocate_bytes: int) -> None:
+        self._directory = directory
+        self._volume_bytes = volume_bytes
+        self._allocate_bytes = allocate_bytes
+        self.live_bytes = 0
+        """The live bytes on the device at the last index flush."""
+        self.tail: Callable[[], Tail] | None = None
+
+    @property
+    def segment_bytes(self) -> int:
+        """The target size of one volume."""
+        return self._volume_bytes
+
+    @property
+    def allocate_bytes(self) -> int:
+        """The size of the next preallocation step. It grows with the bytes stored, up to the configured limit."""
+        used_bytes = max(self.live_bytes, self.tail().offset if self.tail else 0)
+        return min(
+            self._allocate_bytes, ALLOCATE_BYTES_MIN * max(1, int(used_bytes * ALLOCATE_SHARE) // ALLOCATE_BYTES_MIN)
+        )
+
+    def path(self, segment: int) -> Path:
+        return self._directory / volume_name(segment)
+
+    def header_content(self, segment: int) -> bytes:  # noqa: ARG002 - the header's number says it all
+        """Returns the extra data to store in a volume's header. There is none."""
+        return b""
+
+    def opening(self, segment: int) -> Sequence[Frame]:  # noqa: ARG002 - volumes stand alone
+        """Returns the journal records (frames) to write at the start of a new volume. There are none."""
+        return ()
+
+    def committed(self, notes: Sequence[object]) -> None:
+        """Called once a batch is committed. Stores the batch's end position in each `Note`."""
+        tail = self.tail() if self.tail is not None else None
+        for note in notes:
+            if isinstance(note, Note):
+                note.tail = tail
 
 
 class Volumes:

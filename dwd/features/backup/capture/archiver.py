@@ -2,6 +2,11 @@
 
 The copied changes form the policy's archive, which allows point-in-time restores. The archiver runs on the leader of
 the control Raft group. Each policy has its own task, so a slow repository does not delay other policies.
+
+The control state, such as buckets and users, is written whole, or as changes to a snapshot.
+
+Invariant: those changes refer only to a snapshot that no prune has planned to delete. `ControlArchiver.start_over` is
+called after each prune to ensure that. `announce` protects the snapshot during an upload, which may arrive late.
 """
 
 from __future__ import annotations
@@ -16,8 +21,8 @@ import structlog
 
 from dwd.base.errors import Conflict, DwError, WrongShard
 from dwd.base.ids import CONTROL_GROUP, GroupId, Stamp, stamp_ms
-from dwd.base.units import DAY_MS, MIB
-from dwd.features.backup.capture.control_archiver import ControlArchiver
+from dwd.base.json_form import to_json
+from dwd.base.units import DAY_MS, KIB, MIB
 from dwd.features.backup.capture.copier import Copier
 from dwd.features.backup.capture.holds import Hold
 from dwd.features.backup.capture.intervals import MARKER_SECONDS, RELOAD_SECONDS, Collector, archive_interval
@@ -44,11 +49,13 @@ from dwd.features.backup.catalogue.entries import Policy, policies
 from dwd.features.backup.catalogue.lookup import open_named_repo
 from dwd.features.backup.catalogue.withdrawal import finish_pending_prune
 from dwd.features.backup.context import DrContext
-from dwd.features.backup.core.saved import SavedChange
+from dwd.features.backup.core.control_changes import find_changes
+from dwd.features.backup.core.control_json import encode_control, subtract_fingerprints, wrap_fingerprint
+from dwd.features.backup.core.saved import SavedChange, Scope
 from dwd.features.backup.core.saved_control import SavedControl
 from dwd.features.backup.pace import Pace
 from dwd.features.backup.repository.chain import Announce, write_end_marker
-from dwd.features.backup.repository.core.segments import Segment, archive_folder_path
+from dwd.features.backup.repository.core.segments import ControlEntry, Segment, archive_folder_path
 from dwd.features.backup.repository.core.values import ArchiveEnd
 from dwd.features.backup.repository.repository import Repository
 from dwd.features.backup.repository.targets.port import is_target_full
@@ -57,6 +64,7 @@ from dwd.features.backup.repository.writer import Writer, open_writer
 from dwd.features.backup.schedules import schedules
 from dwd.meta.core.control.state import Part
 from dwd.meta.core.shard.changelog.commands import HISTORY_LOST, HoldRow, TrimHistory
+from dwd.runtime.turns import run_in_steps
 from dwd.runtime.worker import Progress
 
 _log = structlog.get_logger("dwd.dr")
@@ -74,6 +82,12 @@ HEARTBEAT_MS = 300_000
 SEGMENT_BYTES = 8 * MIB
 SEGMENT_SECONDS = 10.0
 COPIED_AT_ONCE = 128
+WHOLE_BYTES_MAX = 256 * KIB
+"""A state up to this size is always written whole, so that each of its files can be restored without another."""
+CHECK_SECONDS = 600.0
+"""How long changes are written to a base before it is read again. Damage to it makes all of them useless."""
+CHANGED_ITEMS_MAX = 500
+CHANGES_BYTES_MAX = MIB
 
 
 @dataclass(slots=True)
@@ -85,6 +99,17 @@ class _PolicyTask:
     not_before: float = 0.0
     next_run: float = 0.0
     next_automatic_run: float = 0.0
+
+
+@dataclass(slots=True)
+class _Base:
+    entry: ControlEntry
+    control: SavedControl
+    digest: bytes
+    fingerprint: int
+    bytes_left: int
+    """Each file repeats all changes since the base. Once they add up to its size, a new snapshot costs less."""
+    check_at: float
 
 
 class Archiver:
@@ -369,3 +394,42 @@ class Shipper:
             if error.retryable and error.code.startswith(("remote.", "repository.timeout")):
                 lease.pending = None  # the upload may still arrive, so those files stay protected beyond the lease
             raise
+
+
+class ControlArchiver:
+    """Serves one archive, for as long as this node leads the control group."""
+
+    def __init__(self, dr: DrContext, policy: str, archive: int, scope: Scope) -> None:
+        self._dr, self._policy, self._archive, self._scope = dr, policy, archive, scope
+        self._base: _Base | None = None
+
+    def start_over(self) -> None:
+        self._base = None
+
+    async def write(self, writer: Writer, stamp: Stamp, control: SavedControl, announce: Announce) -> bytes:
+        """Archives the state as of `stamp`, and returns the digest by which `ControlDrift` recognizes it."""
+        if (base := self._base) and await self._write_changes(writer, stamp, control, base, announce):
+            return wrap_fingerprint(base.fingerprint + await run_in_steps(subtract_fingerprints(control, base.control)))
+        self._base, dr = None, self._dr
+        encoded, digest = await run_in_steps(encode_control(control, dr.fingerprints))
+        fingerprint = dr.fingerprints.get(digest)
+        entry = await writer.archive_control_state(self._policy, self._archive, stamp, encoded)
+        is_large = len(encoded) > WHOLE_BYTES_MAX and not self._scope.bucket
+        if is_large and fingerprint:
+            self._base = _Base(entry, control, digest, fingerprint, len(encoded), dr.deadline(CHECK_SECONDS))
+        return digest
+
+    async def _write_changes(
+        self, writer: Writer, stamp: Stamp, control: SavedControl, base: _Base, announce: Announce
+    ) -> bool:
+        changes, items = await run_in_steps(find_changes(base.control, base.digest, control))
+        if items > CHANGED_ITEMS_MAX or len(encoded := to_json(changes)) > min(base.bytes_left, CHANGES_BYTES_MAX):
+            return False
+        if self._dr.clock.monotonic() >= base.check_at:
+            try:
+                await writer.repository.check(base.entry.path)
+            except DwError:  # if that is an outage, the new snapshot fails too
+                return False
+            base.check_at = self._dr.deadline(CHECK_SECONDS)
+        base.bytes_left -= len(encoded)
+        return await writer.archive_control_changes(base.entry, stamp, encoded, announce)

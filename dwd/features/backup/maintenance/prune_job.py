@@ -14,6 +14,10 @@ Invariants:
 * if the target is full, the prune deletes the reserve file, which exists only to free space for the markers. Markers
   that still do not fit are recorded in the control group. The prune then deletes files (manifests and segments first)
   and writes those markers afterward.
+
+A repository's former owners may still have uploads under way, and only they know which files those reference. The first
+prune after a takeover therefore makes sure that those uploads never count: it gives up the next backup number, and
+records where each inherited archive ends.
 """
 
 from __future__ import annotations
@@ -26,6 +30,7 @@ from dataclasses import replace
 import structlog
 
 from dwd.base.errors import Busy, DwError, InvalidArgument, NoSpace, NotFound, PermissionDenied, SafetyRefused
+from dwd.base.frozen import frozen
 from dwd.base.ids import stamp_ms
 from dwd.base.json_form import from_json, to_json
 from dwd.base.units import counted, format_bytes
@@ -44,16 +49,15 @@ from dwd.features.backup.catalogue.lookup import open_named_repo
 from dwd.features.backup.catalogue.repo_lock import Withdrawal
 from dwd.features.backup.catalogue.withdrawal import write_removal_markers
 from dwd.features.backup.context import DrContext
-from dwd.features.backup.maintenance.former_owners import plan_fences, write_fences
 from dwd.features.backup.maintenance.legal_holds import restore_legal_holds, sync_legal_holds
 from dwd.features.backup.maintenance.prune_plan import PrunePlan, plan_prune
 from dwd.features.backup.maintenance.repo_scan import RepoScan, ScannedFile, batches, process_in_batches
 from dwd.features.backup.maintenance.status import PRUNE
-from dwd.features.backup.repository.chain import Chain, delete_then_stub, read_chain, sweep_markers
-from dwd.features.backup.repository.core.segments import Segment, parse_archive_path
-from dwd.features.backup.repository.core.values import numbered_path, parse_path_number
+from dwd.features.backup.repository.chain import Chain, delete_then_stub, read_chain, stub_lost_manifest, sweep_markers
+from dwd.features.backup.repository.core.segments import Segment, parse_archive_path, shard_folder
+from dwd.features.backup.repository.core.values import ArchiveFence, numbered_path, parse_path_number
 from dwd.features.backup.repository.index_files import IndexFiles
-from dwd.features.backup.repository.inventory import add_backup_files
+from dwd.features.backup.repository.inventory import add_backup_files, list_archive_entries
 from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import CONDEMNED, Repository
 from dwd.features.backup.repository.targets.port import is_target_full
@@ -66,6 +70,17 @@ _log = structlog.get_logger("dwd.dr")
 WAIT_SECONDS = 1.0
 _SWEPT = re.compile(r"(trees|pages|control|packs|partial)/[0-9a-f]{32,64}(\.(root|branch|log|run|bodies))?")
 _BACKUPS = re.compile(r"(b[0-9]{1,10}(,|$)){0,500}")
+FENCES_MAX = 128
+"""Keeps the configuration below its size limit. In older folders, readers check the packs of each segment instead."""
+
+
+@frozen
+class Fences:
+    """The backup numbers to give up, and the ends of the inherited archives."""
+
+    numbers: tuple[int, ...]
+    archives: tuple[ArchiveFence, ...]
+    unfenced: tuple[tuple[str, int], ...]
 
 
 class PruneKind(JobKind):
@@ -275,6 +290,64 @@ class PruneKind(JobKind):
         if doomed:
             await repository.start_generation(self._dr.cluster)
             await repo_lock.note_config(self._dr, job.arguments["repo"], repository.config.generation)
+
+
+async def plan_fences(job: RunningJob, repository: Repository) -> Fences | None:
+    """Returns the fences that are due, if any. Call it before marking the needed files, which then cover them."""
+    config, chain = repository.config, await read_chain(repository, stubs=False)
+    newest = {(backup.cluster, backup.policy): backup for backup in chain.manifests}
+    folders = {
+        shard_folder(backup.policy, backup.hold, start.shard): (backup, start.position)
+        for backup in chain.manifests
+        for start in backup.positions
+    }
+    archives, unfenced = list[ArchiveFence](), dict(config.unfenced)
+    for folder, (backup, position) in sorted(folders.items(), key=lambda entry: -entry[1][0].number):
+        fences = [fence for fence in config.fences if fence.folder == folder]
+        if not fences and (
+            backup.cluster == config.owner or backup.number <= dict(config.unfenced).get(backup.cluster, 0)
+        ):
+            continue
+        if backup.cluster != config.owner and all(fence.reopened for fence in fences):
+            end = await _find_end(job, repository, ArchiveFence(cluster=backup.cluster, last=folder, position=position))
+            if end.last != folder or backup is newest[backup.cluster, backup.policy]:
+                fences.append(end)
+        if fences and len(archives) + len(fences) <= FENCES_MAX:
+            archives += fences
+        else:
+            unfenced[backup.cluster] = max(backup.number, unfenced.get(backup.cluster, 0))
+    own = max((backup.number for backup in chain.manifests if backup.cluster == config.owner), default=0)
+    # A takeover by release 1.3 sets no number, and shows only in the newest manifest.
+    is_inherited = any(own < backup.number == chain.newest for backup in chain.manifests)
+    numbers = (chain.newest + 1,) if is_inherited or own < config.takeover_number else ()
+    if numbers or config.takeover_number or (tuple(archives), unfenced) != (config.fences, dict(config.unfenced)):
+        return Fences(numbers=numbers, archives=tuple(archives), unfenced=tuple(unfenced.items()))
+    return None
+
+
+async def _find_end(job: RunningJob, repository: Repository, fence: ArchiveFence) -> ArchiveFence:
+    """Moves a fence to the last segment of its folder."""
+    async for entry in list_archive_entries(repository, fence.folder):
+        if isinstance(entry, Segment):
+            fence = replace(fence, last=entry.path, position=max(fence.position, entry.last))
+        await job.report()
+    return fence
+
+
+async def write_fences(dr: DrContext, job: RunningJob, repository: Repository, fences: Fences) -> None:
+    """Writes the fences. The job must hold the exclusive lock. The call is idempotent.
+
+    A stub is first recorded as owed, so that no backup of this cluster takes its number while it may still arrive.
+    """
+    name = job.arguments["repo"]
+    await repository.check_owner(dr.cluster)
+    for number in fences.numbers:
+        owed = (await repo_lock.read_claims(dr, name)).owed
+        what = owed or Withdrawal(remove=(), end=())
+        await repo_lock.defer_withdrawal(dr, name, job, replace(what, remove=(*what.remove, number)))
+        await stub_lost_manifest(repository, number)
+        await repo_lock.defer_withdrawal(dr, name, job, owed)
+    await repository.fence_archives(dr.cluster, fences.archives, fences.unfenced)
 
 
 async def _try_write_markers(job: RunningJob, repository: Repository, what: Withdrawal) -> bool:

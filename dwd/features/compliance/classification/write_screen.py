@@ -27,8 +27,7 @@ from dwd.base.frozen import frozen
 from dwd.base.settings.declaration import Stored
 from dwd.base.settings.frameworks import enabled_frameworks
 from dwd.base.units import KIB
-from dwd.features.compliance.classification.core.card_scanner import CardScanner
-from dwd.features.compliance.classification.core.detectors import SAMPLE_BYTES, detect
+from dwd.features.compliance.classification.core.detectors import SAMPLE_BYTES, CardScanner, detect
 from dwd.features.compliance.classification.proposals import Proposals, proposal_for
 from dwd.features.compliance.settings import ALLOWED_NUMBERS, DETECT_PERCENT
 from dwd.meta.client import MetaClient

@@ -3,6 +3,9 @@
 Hazard: references to WITH queries are not checked. If this module mistook a real table for a WITH query, that table
 would escape the check. This module therefore follows DuckDB's scoping exactly. A WITH query is visible after its
 definition, and in its own recursive part.
+
+Table functions can access files, so they have an allowlist. Most scalar functions only compute, so they have a
+denylist. tests/unit/features/sql/guard/test_functions.py fails when DuckDB adds an unclassified function.
 """
 
 from __future__ import annotations
@@ -15,7 +18,6 @@ from dwd.features.sql.core.catalogue import Catalogue, Table, View
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.core.formats import SCHEMES
 from dwd.features.sql.guard.checked import Node, Vocabulary
-from dwd.features.sql.guard.functions import TABLE_FUNCTIONS, explain_scalar_denial, table_function_hint
 from dwd.features.sql.guard.tokens import fold_case
 from dwd.features.sql.guard.tree import children
 
@@ -27,6 +29,26 @@ _SOURCES = frozenset(
 )
 
 Path = tuple[str, ...]
+TABLE_FUNCTIONS = frozenset(
+    """
+    generate_series icu_calendar_names json_each json_tree pg_timezone_names pragma_version range repeat repeat_row
+    unnest
+    """.split()  # noqa: SIM905 - a list would take a line for each
+)
+
+_REASONS = {
+    "it runs or parses text as SQL": "json_deserialize_sql json_execute_serialized_sql json_serialize_plan "
+    "json_serialize_sql query query_table",
+    "it exposes information about the query process": "current_connection_id current_query current_query_id "
+    "current_setting current_transaction_id get_block_size getenv getvariable index_key parse_duckdb_log_message "
+    "pg_get_constraintdef pg_get_viewdef stats txid_current vector_type",
+    "it has side effects": "currval nextval setseed setval write_log",
+    "it only sleeps": "pg_sleep sleep_ms",
+    "it accepts raw bytes as internal engine state": "combine combine_aggr finalize to_aggregate_state",
+}
+REFUSED = {name: reason for reason, names in _REASONS.items() for name in names.split()}
+_INTERNAL = "__internal"
+_FILE_WORDS = ("read_", "parquet_", "glob", "sniff_", "_scan")
 
 
 class Names:
@@ -139,6 +161,18 @@ class Names:
 
     def _position(self, node: Node) -> int:
         return self._to_position(node["query_location"]) if "query_location" in node else 0
+
+
+def explain_scalar_denial(name: str) -> str:
+    """Returns why a scalar or aggregate function is forbidden, or an empty string if it is allowed."""
+    return "it is internal to the engine" if name.startswith(_INTERNAL) else REFUSED.get(name, "")
+
+
+def table_function_hint(name: str) -> str:
+    """Returns the error hint for a table function that is not on the allowlist."""
+    if any(word in name for word in _FILE_WORDS):
+        return "use read('bucket/prefix/*.parquet') to read Parquet, CSV and JSON from buckets"
+    return f"allowed table functions: read, {', '.join(sorted(TABLE_FUNCTIONS))}"
 
 
 def _path(node: Node) -> Path:

@@ -4,18 +4,23 @@ Detection only warns of an attack. The real defenses are that parameters are nev
 are read-only. Detection therefore prefers false negatives to false positives. The query text is searched for a payload
 that an application may have pasted into it. Each parameter value is checked for what it would do if it were pasted into
 a query.
+
+Payloads evade filters with encodings, so these are undone: URL, HTML, escapes, homoglyphs, hex and base64.
 """
 
 from __future__ import annotations
 
+import base64
+import html
 import re
+import unicodedata
 from collections.abc import Iterator
 from itertools import chain, filterfalse, islice
+from urllib.parse import unquote_to_bytes
 
 from dwd.features.sql.core.findings import InjectionFinding, Technique
 from dwd.features.sql.core.statements import TEXT_BYTES_MAX, Statement, Value
 from dwd.features.sql.guard import signatures
-from dwd.features.sql.guard.decoding import iter_decodings
 from dwd.features.sql.guard.skeletons import KEYWORDS, Skeleton, skeleton_of
 
 FINDINGS_MAX = 32
@@ -40,6 +45,15 @@ Such a URL is not reported even if it contains an attack. A query that compares 
 web server's log for attacks.
 """
 _PLAIN = re.compile(r"[\w./:@-]*+")
+LAYERS_MAX = 3
+
+_ESCAPE = re.compile(r"(?:%u|\\u)([0-9a-fA-F]{4})|\\x([0-9a-fA-F]{2})")
+_PERCENT = re.compile(r"%[0-9a-fA-F]{2}")
+_ENTITY = re.compile(r"&(?:#[0-9]{1,7}|#[xX][0-9a-fA-F]{1,6}|[a-zA-Z]{2,8});")
+_OVERLONG = re.compile(rb"([\xc0\xc1])([\x80-\xbf])")
+_HEX = re.compile(r"(?:0[xX]|\\x)?((?>[0-9a-fA-F]{2}){4,}+)")
+_BASE64 = re.compile(r"[A-Za-z0-9+/_-]{6,}+={0,2}")
+_LOOK_ALIKE = str.maketrans("\u02b9\u02bc\u2018\u2019\u2032\u201c\u201d", "'''''\"\"")
 
 
 def detect_injections(statement: Statement) -> tuple[InjectionFinding, ...]:
@@ -50,6 +64,16 @@ def detect_injections(statement: Statement) -> tuple[InjectionFinding, ...]:
     for name, text in _truncate_values(named):
         findings += [InjectionFinding(technique=technique, parameter=name) for technique in sorted(_scan_value(text))]
     return tuple(dict.fromkeys(findings))[:FINDINGS_MAX]
+
+
+def iter_decodings(text: str) -> Iterator[str]:
+    """Removes one layer of encoding at a time and yields each result, until the text stops changing."""
+    for _ in range(LAYERS_MAX):
+        plain = _decode_hex_or_base64(text) or _decode_escapes(text)
+        if plain == text:
+            return
+        yield plain
+        text = plain
 
 
 def _scan_text(text: str) -> set[Technique]:
@@ -171,3 +195,31 @@ def _truncate_values(named: Iterator[tuple[str, str]]) -> Iterator[tuple[str, st
         left -= min(len(text), VALUE_CHARACTERS_MAX)
         if left <= 0:
             return
+
+
+def _decode_hex_or_base64(text: str) -> str:
+    """Decodes text that is entirely hex or base64. Returns an empty string for any other text."""
+    try:
+        if digits := _HEX.fullmatch(text):
+            return bytes.fromhex(digits[1]).decode()
+        if _BASE64.fullmatch(text):
+            return base64.b64decode(text + "==", altchars=b"-_" if "-" in text or "_" in text else None).decode()
+    except ValueError:
+        return ""
+    return ""
+
+
+def _decode_escapes(text: str) -> str:
+    text = _ESCAPE.sub(lambda match: chr(int(match[1] or match[2], 16)), text)
+    text = _ENTITY.sub(lambda match: html.unescape(match[0]), text)
+    if " " not in text:
+        text = text.replace("+", " ")
+    if _PERCENT.search(text):
+        raw = unquote_to_bytes(text.encode(errors="replace"))
+        raw = _OVERLONG.sub(lambda match: bytes([(match[1][0] & 1) << 6 | match[2][0] & 0x3F]), raw)
+        text = raw.decode(errors="replace")
+    if text.isascii():
+        return text
+    # One character at a time, because normalizing a run of combining marks takes quadratic time.
+    narrow = {ord(character): unicodedata.normalize("NFKC", character)[:1] for character in set(text)}
+    return text.translate(narrow).translate(_LOOK_ALIKE)

@@ -29,7 +29,7 @@ from dwd.features.sql.core.findings import InjectionFinding
 from dwd.features.sql.core.penalties import PAUSE_SECONDS_MAX, Penalties
 from dwd.features.sql.core.statements import Mode, Statement
 from dwd.features.sql.ports import Engine, Requester, Sources
-from dwd.features.sql.service import settings, telemetry
+from dwd.features.sql.service import settings
 from dwd.features.sql.service.history import Entry, State
 from dwd.features.sql.service.injection_reporter import InjectionReporter
 from dwd.features.sql.service.open_query import OpenQuery
@@ -41,6 +41,8 @@ from dwd.features.sql.service.usage import Usage
 from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Effect
 from dwd.runtime.observability import sampling, tracing
+from dwd.runtime.observability.metrics import Audience, counter, histogram
+from dwd.runtime.observability.tracing import Attribute, Recording
 from dwd.runtime.tasks import Tasks
 
 ACTION = "sql:Query"
@@ -55,6 +57,25 @@ _AFTER_PARSING = frozenset(
     for failure in (Failure.NO_SUCH_TABLE, Failure.NO_SUCH_COLUMN, Failure.NO_SUCH_FUNCTION, Failure.INVALID_QUERY)
 )
 _log = structlog.get_logger("dwd.sql")
+SCANNED = counter(
+    "dwd.sql.scanned", "Bytes read by queries from objects and system tables", "By", needed_by=Audience.OWNERS
+)
+DELAYED = counter(
+    "dwd.sql.delayed",
+    "Queries delayed or rejected because their user had too many failed queries",
+    "{query}",
+    needed_by=Audience.ON_CALL,
+)
+_QUERIES = counter(
+    "dwd.sql.queries",
+    "Finished queries, by outcome: done, failed, refused or cancelled",
+    "{query}",
+    labels=("door", "outcome"),
+    needed_by=Audience.ON_CALL,
+)
+_SECONDS = histogram(
+    "dwd.sql.seconds", "Duration of completed queries, including wait time", "s", needed_by=Audience.ON_CALL
+)
 
 
 class QueryService:
@@ -176,9 +197,7 @@ class QueryService:
             del self._open[run]
             run.end(outcome)
             self._record(run, outcome)
-            telemetry.record_finished(
-                run.entry, trace, own_fault=not isinstance(outcome, (Summary, Busy, *_CLIENT_ERRORS))
-            )
+            record_finished(run.entry, trace, own_fault=not isinstance(outcome, (Summary, Busy, *_CLIENT_ERRORS)))
 
     async def _admit_and_execute(self, run: OpenQuery) -> Summary:
         await self._check_may_continue(run)
@@ -242,7 +261,7 @@ class QueryService:
         if seconds := self._penalties.reserve_start(
             entry.user, entry.address, self._clock.monotonic(), allowed=allowed
         ):
-            telemetry.DELAYED.add()
+            DELAYED.add()
             if seconds > PAUSE_SECONDS_MAX:
                 error = Failure.TOO_MANY_FAILURES.error("too many of your queries have failed recently")
                 error.fields["retry_after_seconds"] = math.ceil(seconds)
@@ -252,7 +271,7 @@ class QueryService:
     def _charge(self, run: OpenQuery, size: int) -> None:
         run.entry.scanned_bytes += size
         self.usage.charge(run.entry.user, scanned_bytes=size)
-        telemetry.SCANNED.add(size)
+        SCANNED.add(size)
         self._check_daily_limit(run)
 
     def _check_daily_limit(self, run: OpenQuery) -> None:
@@ -302,6 +321,24 @@ class QueryService:
             self._penalties.record_failure(
                 entry.user, entry.address, self._clock.monotonic(), allowed=allowed, weight=weight
             )
+
+
+def record_finished(entry: Entry, trace: Recording | None, *, own_fault: bool) -> None:
+    """Counts a finished query and ends its trace. `own_fault` marks a server-side failure."""
+    _QUERIES.add(1, door=entry.door, outcome=entry.state.value)
+    if entry.state is State.DONE:
+        _SECONDS.record(entry.seconds)
+    if trace is not None:
+        attributes: dict[str, Attribute] = {
+            "dwd.door": entry.door,
+            "dwd.error": entry.code,
+            "dwd.sql.rows": entry.rows,
+            "dwd.sql.scanned_bytes": entry.scanned_bytes,
+        }
+        error = entry.code if own_fault else ""
+        sampling.end_request(
+            trace, "sql.query", attributes, request_id=entry.id, error=error, body_bytes=entry.scanned_bytes
+        )
 
 
 def _to_client_error(error: Exception, query: str) -> DwError:

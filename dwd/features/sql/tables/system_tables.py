@@ -6,22 +6,38 @@ from collections.abc import AsyncGenerator, Iterable
 from contextlib import aclosing
 from itertools import islice
 
+from dwd.api.admin.events.reader import read_history
+from dwd.base.ids import event_name
+from dwd.base.limits import CALL_SECONDS
 from dwd.features.context import FeatureContext
 from dwd.features.sql.api.repair_history import repair_rows
 from dwd.features.sql.core import tables
 from dwd.features.sql.core.catalogue import Table
+from dwd.features.sql.core.errors import stale_table_error
 from dwd.features.sql.core.pages import Row, encode_page
+from dwd.features.sql.core.ranges import ranges_contain
 from dwd.features.sql.core.scans import OperatorTable, Scan, decode_scan
 from dwd.features.sql.files.throttle import ReadThrottle
 from dwd.features.sql.points import SQL_TABLES
 from dwd.features.sql.ports import Requester
-from dwd.features.sql.tables.buckets import bucket_rows
-from dwd.features.sql.tables.events import event_rows
 from dwd.features.sql.tables.objects import ObjectScan
-from dwd.features.sql.tables.rights import ScanGuard, visible_tables
+from dwd.features.sql.tables.rights import USAGE, Right, ScanGuard, visible_tables
+from dwd.meta.core.control.events.commands import EventRow, ListEvents
+from dwd.meta.usage import iter_bucket_usage
+from dwd.objects.access.actions import Action
+from dwd.objects.authorisation import load_bucket_access
+from dwd.objects.bucket_listing import list_own_buckets
+from dwd.objects.context import Context
+from dwd.objects.values import BucketInfo
 from dwd.runtime.turns import run_in_steps
 
 PAGE_ROWS = 1_000
+PAGE_BUCKETS = 100
+_ACTIONS = {
+    "versioning": Action.GET_BUCKET_VERSIONING,
+    "object_lock": Action.GET_BUCKET_OBJECT_LOCK_CONFIGURATION,
+    "encryption": Action.GET_ENCRYPTION_CONFIGURATION,
+}
 
 
 def operator_tables() -> dict[str, OperatorTable]:
@@ -71,3 +87,65 @@ class SystemTables:
                 rows = iter(batch)
                 while page := await run_in_steps(encode_page(islice(rows, PAGE_ROWS), scan.columns)):
                     yield page
+
+
+async def bucket_rows(context: Context, access: ScanGuard, scan: Scan) -> AsyncGenerator[Iterable[Row]]:
+    """Yields pages of bucket rows. Raises PermissionDenied if a bucket policy denies a requested column."""
+    async with access.passing(Right.LIST_BUCKETS):
+        buckets = await list_own_buckets(context, access.caller, deadline=context.clock.monotonic() + CALL_SECONDS)
+    names, actions = scan.ranges("name"), [_ACTIONS[column] for column in scan.columns if column in _ACTIONS]
+    for start in range(0, len(buckets), PAGE_BUCKETS):
+        deadline = context.clock.monotonic() + CALL_SECONDS
+        page = [
+            bucket
+            for bucket in buckets[start : start + PAGE_BUCKETS]
+            if access.reaches(bucket.name) and ranges_contain(names, bucket.name)
+        ]
+        for info in page if actions else ():
+            bucket_access = await load_bucket_access(context, access.caller, info.name, deadline=deadline)
+            for action in actions:
+                bucket_access.require(action)
+        sums = {info.name: dict.fromkeys(USAGE, 0) for info in page}
+        if not set(USAGE).isdisjoint(scan.columns):
+            async for held in iter_bucket_usage(context.meta, sums, deadline=deadline):
+                for column, amount in zip(USAGE, (held.current, held.bytes, held.stored), strict=True):
+                    sums[held.bucket][column] += amount
+        yield [{**_to_row(info), **sums[info.name]} for info in page]
+
+
+async def event_rows(context: FeatureContext, scan: Scan) -> AsyncGenerator[Iterable[Row]]:
+    since, until = scan.period()
+    before, more = 0, since < until
+    while more:
+        query = ListEvents(before=before, since_unix_ms=since, latest=True)
+        page, stale = await read_history(context, query)
+        if stale:
+            raise stale_table_error("events", "dwctl events")
+        yield (_event_to_row(event) for event in reversed(page.events) if event.unix_ms < until)
+        before, more = page.events[0].event if page.events else 0, page.more
+
+
+def _to_row(info: BucketInfo) -> Row:
+    return {
+        "name": info.name,
+        "owner": info.owner,
+        "created": info.created_unix_ms,
+        "versioning": info.versioning.name.lower(),
+        "object_lock": info.locks,
+        "encryption": info.encryption.mode.value,
+        "profile": info.policy.profile,
+        "compression": info.compression,
+    }
+
+
+def _event_to_row(event: EventRow) -> Row:
+    return {
+        "id": event_name(event.event),
+        "time": event.unix_ms,
+        "kind": event.kind,
+        "severity": event.severity.name.lower(),
+        "text": event.text,
+        "about": event.about,
+        "cause": event_name(event.cause) if event.cause else None,
+        "who": event.by or None,
+    }

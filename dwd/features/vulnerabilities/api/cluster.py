@@ -1,4 +1,4 @@
-"""Collects the software components and vulnerability scan results of all nodes.
+"""Collects the software components and vulnerability scans of all nodes, for the admin service "Advisories".
 
 The scan result of an unreachable node is reported as unknown.
 """
@@ -9,7 +9,9 @@ import asyncio
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
+
+import grpc
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError
@@ -17,12 +19,13 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId
 from dwd.base.json_form import to_json
 from dwd.base.units import natural_sort_key
-from dwd.features.vulnerabilities.api.messages import decode_component, decode_scans
+from dwd.features.vulnerabilities.api.messages import component_message, decode_component, decode_scans, scans_message
 from dwd.features.vulnerabilities.core.values import Component, NodeScan, ScanOutcome, merge_components
 from dwd.features.vulnerabilities.local_scan import LocalScan
 from dwd.net.rpc.calls import call
 from dwd.net.rpc.channels import Channels
 from dwd.pb.admin.v1 import advisories_pb2 as pb
+from dwd.pb.admin.v1 import advisories_pb2_grpc
 from dwd.pb.admin.v1.advisories_pb2_grpc import AdvisoriesStub
 from dwd.runtime import lazy
 from dwd.runtime.concurrency import for_each_concurrent
@@ -33,6 +36,7 @@ if TYPE_CHECKING:
 ASK_SECONDS = 15.0
 """The timeout for querying all nodes together. It includes time for each to list its packages on first use."""
 NODES_AT_ONCE = 64
+Context = grpc.aio.ServicerContext[Any, Any]
 
 
 @frozen
@@ -106,6 +110,27 @@ class ClusterScans:
 
         await for_each_concurrent(others, ask_node, at_once=min(NODES_AT_ONCE, len(others)))
         return silent
+
+
+class AdvisoriesServicer(advisories_pb2_grpc.AdvisoriesServicer):
+    def __init__(self, scans: ClusterScans) -> None:
+        self._scans = scans
+
+    async def GetInventory(self, request: pb.GetInventoryRequest, context: Context) -> pb.Inventory:
+        scans = self._scans
+        inventory = (
+            Inventory(components=await scans.own.components(), gaps=())
+            if request.local
+            else await scans.collect_inventory()
+        )
+        components = await asyncio.to_thread(
+            lambda: [component_message(component) for component in inventory.components]
+        )
+        return pb.Inventory(components=components, gaps=inventory.gaps)
+
+    async def ListScans(self, request: pb.ListScansRequest, context: Context) -> pb.ListScansReply:
+        scans = (self._scans.own.last_scan(),) if request.local else await self._scans.collect_last_scans()
+        return await asyncio.to_thread(scans_message, scans)
 
 
 def _merge_inventories(local: list[Component], nodes_by_reply: Mapping[bytes, list[str]]) -> tuple[Component, ...]:

@@ -2,20 +2,27 @@
 
 A round tries dependencies, and then buckets in turns. Buckets without a valid success come first, and then those
 that were tried longest ago. What a round does not reach keeps its last result.
+
+A named key that fails must not count against the buckets that do not depend on it. A request can choose any key for an
+object, and the shards keep no totals by key. So only a search of all its versions shows that a bucket does not need a
+key. The search reads only metadata, and is not stored, because the next write could disprove it.
 """
 
 from __future__ import annotations
 
 import asyncio
 import math
-from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 
 from dwd.base.errors import DwError, InvariantViolation
+from dwd.base.frozen import frozen
 from dwd.blocks.store import ErasureBlockStore
+from dwd.meta.core.shard.queries import QUERY_PAGE_MAX, ListVersions
+from dwd.objects.at_rest import object_encryption
 from dwd.objects.context import Context
 from dwd.objects.tiering.remote_tiers import RemoteTiers
 from dwd.regions.failover.core.trial_results import (
@@ -31,7 +38,6 @@ from dwd.regions.failover.core.trial_results import (
 )
 from dwd.regions.failover.trials.budget import OVERDUE_MS, Purpose
 from dwd.regions.failover.trials.dependencies import DependencyTrials, Trial, shard_dependency
-from dwd.regions.failover.trials.key_users import KeyUsers, find_key_users
 from dwd.regions.failover.trials.samples import SampleReader, describe_error
 from dwd.regions.failover.trials.store import Grant, TrialStore, get_page
 from dwd.regions.failover.trials.survey import Survey, survey_buckets
@@ -61,6 +67,8 @@ EARLY_TIMEOUT_SECONDS = 0.05
 """An error this close to a deadline counts as a timeout."""
 JOIN_SECONDS = 1.0
 """For how long after a round's start an asker that wants everything tried now may still share it."""
+SEARCHED_VERSIONS_MAX = 30_000
+"""The most versions of one bucket that a round searches."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -98,6 +106,14 @@ class _Round:
 
     def name_bucket_trial(self, bucket: str) -> str:
         return f"bucket {bucket} {self.survey.stocks[bucket].contents}"
+
+
+@frozen
+class KeyUsers:
+    by_key: Mapping[str, Collection[str]]
+    """For each key's name, the buckets that have it as their default, or have a version under it."""
+    unsearched: frozenset[str]
+    """The buckets that were not searched to their end, and so may use any key."""
 
 
 class TrialRunner:
@@ -299,6 +315,39 @@ class TrialRunner:
         for purpose, reader in readers.items():
             state.requests[purpose] = reader.requests
             state.is_budget_spent |= reader.is_budget_spent
+
+
+async def find_key_users(context: Context, survey: Survey, deadline: float) -> KeyUsers:
+    by_key = defaultdict[str, set[str]](set)
+    unsearched = set(survey.stocks).union(*(survey.shards[group] for group in survey.silent))
+    for row in survey.buckets.values():
+        by_key[row.at_rest.named_key].add(row.name)
+
+    async def search(bucket: str) -> None:
+        key, version, limit = "", 0, min(QUERY_PAGE_MAX, SEARCHED_VERSIONS_MAX)
+        for _ in range(SEARCHED_VERSIONS_MAX // limit):
+            query = ListVersions(bucket=bucket, after_key=key, after_version=version, limit=limit)
+            page = await context.meta.list_versions(query, deadline=deadline)
+            for row in page.versions:
+                by_key[object_encryption(row.sealing).named_key].add(bucket)
+            if not page.truncated:
+                unsearched.discard(bucket)
+                return
+            key, version = page.next_key, page.next_version
+
+    async def attempt(bucket: str) -> None:
+        if (seconds := deadline - context.clock.monotonic()) <= 0:
+            return
+        try:
+            async with asyncio.timeout(seconds):
+                await search(bucket)
+        except InvariantViolation:
+            raise
+        except DwError, TimeoutError:
+            return  # it stays unsearched
+
+    await for_each_concurrent(survey.stocks, attempt, at_once=AT_ONCE)
+    return KeyUsers(by_key=by_key, unsearched=frozenset(unsearched))
 
 
 def _narrow_to_users(dependency: Dependency, users: KeyUsers | None) -> Dependency:

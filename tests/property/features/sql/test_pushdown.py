@@ -19,8 +19,7 @@ from dwd.features.sql.core.scans import Scan, encode_scan
 from dwd.features.sql.core.statements import Statement, Value
 from dwd.features.sql.guard.check import check
 from dwd.features.sql.tables.system_tables import all_tables
-from dwd.features.sql.worker.tables.arrow import Stream
-from dwd.features.sql.worker.tables.binding import bind_tables
+from dwd.features.sql.worker.tables.binding import Stream, bind_tables
 from tests.support.fakes.memory_tables import MemoryTables
 from tests.support.sampling import examples
 

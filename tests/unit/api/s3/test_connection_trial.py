@@ -5,7 +5,7 @@ from __future__ import annotations
 from dwd.api.s3.connection_trial import TRIAL_HEADER
 from dwd.base.admission import Admission
 from dwd.base.errors import Busy
-from dwd.features.readiness.connections import _send_request
+from dwd.features.readiness.collection import _send_request
 from dwd.objects.s3client.core.address import ServerAddress
 from dwd.regions.failover.core.inventory import NO_ANSWER, WORKS
 from dwd.runtime.clock import SystemClock

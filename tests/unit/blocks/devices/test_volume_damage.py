@@ -14,9 +14,9 @@ from dwd.base.ids import BlockId, LayoutEpoch
 from dwd.blocks.devices.volumes.fragment import FRAME_FRAGMENT, FRAME_TOMBSTONE, FragmentKey, encode_head, encode_keys
 from dwd.blocks.devices.volumes.fragment import page_checksums as sums
 from dwd.blocks.devices.volumes.index import FragmentIndex, Place
-from dwd.blocks.devices.volumes.policy import VolumePolicy
 from dwd.blocks.devices.volumes.recovery import Recovered, recover
 from dwd.blocks.devices.volumes.verified_read import verify_content
+from dwd.blocks.devices.volumes.volumes import VolumePolicy
 from dwd.blocks.placement.core.profiles import parse_profile
 from dwd.runtime.journal.appender import FIRST_TAIL, Appender, Tail
 from dwd.runtime.journal.frames import Frame, Position

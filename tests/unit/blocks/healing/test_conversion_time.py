@@ -6,7 +6,7 @@ import pytest
 
 from dwd.base.estimates import Work
 from dwd.base.units import KIB, MIB
-from dwd.blocks.healing.conversion_time import ConversionTime, estimate_outdated
+from dwd.blocks.healing.profile_job import ConversionTime, estimate_outdated
 from dwd.blocks.placement.core.profiles import parse_scheme
 
 

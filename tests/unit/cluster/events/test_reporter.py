@@ -11,9 +11,7 @@ import pytest
 from dwd.base.errors import OutcomeUnknown
 from dwd.base.ids import GroupId, NodeId, Stamp, Term
 from dwd.blocks.healing.core.needs import Cause as Need
-from dwd.cluster.events.elections import Elections
-from dwd.cluster.events.repairs import Repairs
-from dwd.cluster.events.reporter import EVENTS_PER_SECOND, Reporter, Start
+from dwd.cluster.events.reporter import EVENTS_PER_SECOND, Elections, Repairs, Reporter, Start
 from dwd.meta.core.absences import AbsenceKind, Notice, absence_command
 from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.events import table

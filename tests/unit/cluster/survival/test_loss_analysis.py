@@ -13,7 +13,7 @@ from dwd.base.policy import Goal, Policy
 from dwd.blocks.placement.core.losses import domain_of
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.cluster.decommission.core.facts import Space, sum_spaces
-from dwd.cluster.survival.core.goal_check import require_achievable
+from dwd.cluster.survival.core.forecast import require_achievable
 from dwd.cluster.survival.core.goals import BucketGoal, GoalChecker, GoalState, GoalStatus
 from dwd.cluster.survival.core.loss_analysis import LossAnalysis
 from dwd.cluster.survival.core.snapshot import BlockCounts, sum_block_counts

@@ -6,7 +6,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from dwd.features.alerting.signals.control import Stalls
+from dwd.features.alerting.signals.watch import Stalls
 from dwd.features.alerting.wiring import WAITING_JOBS
 from dwd.meta.core.control.job_rows import JobState
 from dwd.node.identity.authority_job import STEPS

@@ -16,10 +16,10 @@ from dwd.base.regions import Region
 from dwd.base.replication import Replication, Rule
 from dwd.base.settings.proposal import Proposal
 from dwd.features.approvals import threats
-from dwd.features.approvals.bucket_settings import DOCUMENTS, assess_document
 from dwd.features.approvals.core.approvers import Identities, Identity
 from dwd.features.approvals.core.operation import Operation, Treatment
 from dwd.features.approvals.declarations import HARMLESS, HARMLESS_DOCUMENTS
+from dwd.features.approvals.threats import DOCUMENTS, assess_document
 from dwd.features.backup.api.backups import compare_protection
 from dwd.features.backup.core.timetable import Timetable
 from dwd.net.keys import vault

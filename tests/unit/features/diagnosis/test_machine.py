@@ -15,7 +15,7 @@ from dwd.base.errors import DeadlineExceeded, NoSpace, StorageFailed
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.machine import Listener
 from dwd.base.units import MIB
-from dwd.features.diagnosis import benchmarks, system
+from dwd.features.diagnosis import benchmarks, installation
 from dwd.features.diagnosis.api.bundle_files import format_stacks
 from dwd.features.diagnosis.core import normal
 from dwd.features.diagnosis.installation import Examiner
@@ -68,7 +68,7 @@ def lay(root: Path, files: dict[str, str]) -> Path:
     ids=["version 2", "version 1"],
 )
 def test_lowest_limit_counts_when_control_groups_set_some(tmp_path: Path, files: dict[str, str]) -> None:
-    found = system.describe_process(
+    found = installation.describe_process(
         lay(tmp_path, files | {"proc/self/status": "VmRSS:\t  2048 kB\nVmSwap:\t 1024 kB\n"})
     )
     assert (found.memory_limit, found.cores, found.resident, found.swapped) == (64 * MIB, 0.5, 2 * MIB, MIB)
@@ -77,17 +77,17 @@ def test_lowest_limit_counts_when_control_groups_set_some(tmp_path: Path, files:
 def test_memory_of_child_processes_counts_as_the_daemons(tmp_path: Path) -> None:
     files = {f"proc/{name}/status": f"VmRSS:\t {size} kB\n" for name, size in (("self", 1024), (7, 2048), (8, 4096))}
     files[f"proc/self/task/{os.getpid()}/children"] = "7 8 9 "  # the last one has just exited
-    assert system.describe_process(lay(tmp_path, files)).resident == 7 * MIB
+    assert installation.describe_process(lay(tmp_path, files)).resident == 7 * MIB
 
 
 def test_child_with_the_most_descriptors_counts(tmp_path: Path) -> None:
-    count = system.describe_process(tmp_path).descriptors_open + 100
+    count = installation.describe_process(tmp_path).descriptors_open + 100
     files = {f"proc/7/fd/{number}": "" for number in range(count)} | {f"proc/self/task/{os.getpid()}/children": "7 9 "}
-    assert system.describe_process(lay(tmp_path, files)).descriptors_open == count
+    assert installation.describe_process(lay(tmp_path, files)).descriptors_open == count
 
 
 def test_machine_counts_when_a_sandbox_hides_everything(tmp_path: Path) -> None:
-    found = system.describe_process(tmp_path)
+    found = installation.describe_process(tmp_path)
     assert (found.memory_limit > 64 * MIB, found.cores >= 1, found.boot) == (True, True, "")
 
 
@@ -101,7 +101,7 @@ def test_whole_disk_and_innermost_mount_are_found_when_a_partition_holds_the_dir
     (root / "sys/dev/block").mkdir(parents=True)
     number = data.stat().st_dev
     (root / f"sys/dev/block/{os.major(number)}:{os.minor(number)}").symlink_to(root / "sys/sda/sda1")
-    found = system.describe_disk(data, root)
+    found = installation.describe_disk(data, root)
     assert (found.name, found.scheduler, found.rotational, found.file_system) == ("sda", "bfq", False, "xfs")
 
 

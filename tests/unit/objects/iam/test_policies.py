@@ -13,7 +13,7 @@ import pytest
 from dwd.api.admin.rpc.browsing import _find_signing_key
 from dwd.base.errors import DwError, InvalidArgument
 from dwd.features.sql.core.ranges import ALL
-from dwd.features.sql.tables.buckets import bucket_rows
+from dwd.features.sql.tables.system_tables import bucket_rows
 from dwd.meta.core.control.iam.entities import Entity
 from dwd.objects.access.actions import Action
 from dwd.objects.authorisation import load_bucket_access

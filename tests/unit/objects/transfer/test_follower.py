@@ -9,7 +9,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from dwd.base.errors import Conflict, PermissionDenied
-from dwd.features.alerting.signals.control import mirror_gauges
+from dwd.features.alerting.signals.watch import mirror_gauges
 from dwd.objects.transfer.import_job import ImportKind
 from dwd.objects.values import ObjectHeaders
 from tests.support.fakes.mirror_site import PAIR, MirrorSite, list_all

@@ -7,7 +7,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from dwd.base.errors import InvalidArgument, PermissionDenied, Unavailable
-from dwd.features.alerting.signals.control import mirror_gauges
+from dwd.features.alerting.signals.watch import mirror_gauges
 from dwd.objects.transfer.core.comparison import build_copy_headers
 from dwd.objects.transfer.core.progress import MirrorStatus, encode_status
 from dwd.objects.transfer.import_job import ImportKind

@@ -12,8 +12,8 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from dwd.base.errors import Conflict, DwError, NotFound, PermissionDenied, Unavailable
-from dwd.features.alerting.signals.control import mirror_gauges
 from dwd.features.alerting.signals.gauges import MIRROR_FOREIGN_WRITES
+from dwd.features.alerting.signals.watch import mirror_gauges
 from dwd.features.backup.catalogue.reservations import reserve_repo
 from dwd.objects.transfer import mirror_neighbors
 from dwd.objects.transfer.copier import Copier

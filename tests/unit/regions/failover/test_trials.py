@@ -202,7 +202,7 @@ async def test_failed_key_affects_only_the_buckets_that_may_use_it(standby, monk
             return facts.outage, [name for name in ("plain", "other") if facts.trials.list_problems(name)]
 
         assert (judge("n1"), judge("n2")) == (("", []), ("", ["other"]))
-        monkeypatch.setattr("dwd.regions.failover.trials.key_users.VERSIONS_MAX", 2)
+        monkeypatch.setattr("dwd.regions.failover.trials.runner.SEARCHED_VERSIONS_MAX", 2)
         report = await standby.run()
         assert "could not search all of bkt, plain for objects under named key pay" in report.list_problems("plain")[0]
         assert not report.list_problems("other")

@@ -19,7 +19,7 @@ from dwd.blocks.pins.registry import Pin
 from dwd.objects.completeness import is_being_filled
 from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.values import Caller, ObjectHeaders
-from dwd.regions.replication import payload_codec, read_through_client, read_through_pins
+from dwd.regions.replication import payload_codec, read_through_client, read_through_server
 from dwd.regions.replication.read_through_server import LendBlock
 from dwd.regions.replication.seeded import SeedWatch
 from tests.support.fakes import short_blocks
@@ -183,7 +183,7 @@ async def test_download_from_another_region_outlasts_an_overwrite(
         pins.append(Pin(*arguments))
         return pins[-1]
 
-    monkeypatch.setattr(read_through_pins, "Pin", record_pin)
+    monkeypatch.setattr(read_through_server, "Pin", record_pin)
     data = os.urandom(BLOCK_BYTES + 99_000)
     async with federation(tmp_path, "eu", "us") as world:
         eu, us = world.sites
@@ -196,7 +196,7 @@ async def test_download_from_another_region_outlasts_an_overwrite(
         await eu.put("k", data[::-1])
         (pin,) = pins
         assert pin in pin._registry.active
-        monkeypatch.setattr(read_through_pins, "IDLE_SECONDS", 0.0)
+        monkeypatch.setattr(read_through_server, "IDLE_SECONDS", 0.0)
         assert b"".join([first, *[piece async for piece in chunks]]) == data
         await until(lambda: not pin._registry.active)
 

@@ -9,10 +9,12 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Collection
 
+from dwd.base.card_numbers import CHARACTERS_MAX, CONTEXT, find_card_numbers, mask_card_digits
+from dwd.base.errors import InvariantViolation
 from dwd.base.formats.classification import DataClass
 from dwd.base.frozen import frozen
 from dwd.base.units import KIB
-from dwd.features.compliance.classification.core.card_scanner import CardScanner
+from dwd.objects.screen_port import EDGE_BYTES
 
 SAMPLE_BYTES = 64 * KIB
 CARDS = "card number"
@@ -27,6 +29,11 @@ _IBAN = re.compile(rb"\b([A-Z]{2})\d\d(?: ?[A-Z0-9]{4}){2,7}(?: ?[A-Z0-9]{1,3})?
 _IBAN_LENGTHS = {b"NO": 15, b"BE": 16, b"DK": 18, b"FI": 18, b"NL": 18, b"AT": 20, b"LU": 20, b"CH": 21, b"DE": 22}
 _IBAN_LENGTHS |= {b"GB": 22, b"IE": 22, b"CZ": 24, b"ES": 24, b"SE": 24, b"PT": 25, b"FR": 27, b"IT": 27, b"PL": 28}
 _PRIVATE_KEY = re.compile(rb"-----BEGIN (?:RSA |EC |DSA |OPENSSH )?PRIVATE KEY-----(?:\r?\n|\\n)[A-Za-z0-9+/]{60}")
+PIECE_BYTES = 32 * KIB
+"""The maximum number of bytes to search in one call. It is limited because a search holds the GIL."""
+
+if EDGE_BYTES < CHARACTERS_MAX + 2 * CONTEXT:
+    raise InvariantViolation("the edge of a part must fit a card number and its surrounding bytes")
 
 
 @frozen(kw_only=False)
@@ -70,3 +77,41 @@ def detect(sample: bytes, *, whole: bool, allowed: Collection[str] = ()) -> dict
     if scanner.feed(sample) or (whole and scanner.end()):
         matches[CARDS] = DataClass.PCI
     return matches
+
+
+class CardScanner:
+    """Scans a stream for card numbers, keeping only its last EDGE_BYTES.
+
+    `feed` and `end` return the first number found, masked, or an empty string.
+
+    `allowed` lists masked numbers to ignore. An entry that ends in `****` matches any last four digits.
+    """
+
+    def __init__(self, allowed: Collection[str] = ()) -> None:
+        self._allowed = frozenset(allowed)
+        self._tail = b""
+        self._cut = False
+        """Whether other bytes precede the tail."""
+
+    def feed(self, data: bytes | bytearray | memoryview) -> str:
+        for offset in range(0, len(data), PIECE_BYTES):
+            window = self._tail + bytes(data[offset : offset + PIECE_BYTES])
+            if number := self._search(window, len(window) - CONTEXT):
+                return number
+            self._tail, self._cut = window[-EDGE_BYTES:], self._cut or len(window) > EDGE_BYTES
+        return ""
+
+    def mark_gap(self) -> None:
+        """Marks a gap in the stream. Digits next to it may belong to a longer number, so they are ignored."""
+        self._tail, self._cut = b"", True
+
+    def end(self) -> str:
+        return self._search(self._tail, len(self._tail))
+
+    def _search(self, window: bytes, last: int) -> str:
+        first = CONTEXT if self._cut else 0
+        for start, end, digits in find_card_numbers(window):
+            shown = mask_card_digits(digits)
+            if first <= start and end <= last and self._allowed.isdisjoint((shown, shown[:-4] + "****")):
+                return shown
+        return ""

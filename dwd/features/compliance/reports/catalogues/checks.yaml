@@ -86,7 +86,7 @@ data.disposal:
     - tests/unit/features/compliance/classification/test_disposal.py::test_certificate_is_signed_when_all_of_the_class_is_gone
     - tests/unit/features/compliance/classification/test_disposal.py::test_what_is_kept_stays_and_is_counted
 pan.detection:
-  modules: [dwd.features.compliance.classification.write_screen, dwd.features.compliance.classification.core.card_scanner]
+  modules: [dwd.features.compliance.classification.write_screen, dwd.features.compliance.classification.core.detectors]
   evidence: [self-tests]
   tests:
     - tests/unit/features/compliance/classification/test_write_screen.py::test_nothing_is_stored_when_the_content_holds_a_card_number

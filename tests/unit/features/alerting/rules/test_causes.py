@@ -26,7 +26,7 @@ from dwd.blocks.devices.device import Device
 from dwd.blocks.devices.service import LocalFragments
 from dwd.blocks.devices.telemetry import watch_space
 from dwd.features.alerting.rules.signals import DAY, HOUR, MINUTE, WEEK
-from dwd.features.alerting.signals import control, node
+from dwd.features.alerting.signals import watch
 from dwd.features.backup.capture.status import LOST, BackupWatch
 from dwd.features.backup.catalogue.entries import Repo, repos
 from dwd.features.backup.core.timetable import Timetable
@@ -97,7 +97,7 @@ async def test_versions_are_mixed_until_the_last_node_is_upgraded(alerts: Bench,
             await meta.control(now, deadline=soon())
 
         await meta.control(add_node(2), deadline=soon())
-        alerts.report(lambda: control.member_gauges(meta.view.topology(), CLOCK.unix_ms()))
+        alerts.report(lambda: watch.member_gauges(meta.view.topology(), CLOCK.unix_ms()))
         await alerts.is_quiet("VersionMix")
         await upgrade(1)
         await alerts.fires("VersionMix")
@@ -186,17 +186,17 @@ async def test_replica_stays_leaderless_and_quarantined_until_the_others_return(
         for other in others:
             await other.crash()
         await until(lambda: not left.host.leader_node(GROUP))
-        seen = list(run_to_completion(node.group_gauges(left.host, (), 0)))
+        seen = list(run_to_completion(watch.group_gauges(left.host, (), 0)))
         alerts.report(lambda: iter(seen))
         await alerts.fires("GroupsWithoutLeader")
         await alerts.is_quiet("ReplicaBroken")
         await left.host.quarantine(GROUP, "a row is not what was written")
-        seen[:] = run_to_completion(node.group_gauges(left.host, (), 0))
+        seen[:] = run_to_completion(watch.group_gauges(left.host, (), 0))
         await alerts.fires("ReplicaBroken")
         for other in others:
             await other.restart()
         await until(lambda: left.host.serves(GROUP) and left.host.leader_node(GROUP))
-        seen[:] = run_to_completion(node.group_gauges(left.host, (), 0))
+        seen[:] = run_to_completion(watch.group_gauges(left.host, (), 0))
         await alerts.resolves("ReplicaBroken")
         await alerts.resolves("GroupsWithoutLeader")
 
@@ -219,7 +219,7 @@ async def test_worker_alarms_while_it_fails_each_time(alerts: Bench, monkeypatch
         workers, ailing = WorkerRunner(tasks, CLOCK, SystemRng()), Ailing()
         workers.add(ailing)
         await until(lambda: workers.snapshot()[0].failures_in_row >= 5)
-        alerts.report(lambda: node.worker_gauges(workers.snapshot(), set()))
+        alerts.report(lambda: watch.worker_gauges(workers.snapshot(), set()))
         assert (await alerts.fires("WorkerFailing")).labels == (("node", "n1"), ("worker", "blocks.gc"))
         ailing.mended = True
         await until(lambda: not workers.snapshot()[0].failures_in_row)
@@ -250,7 +250,7 @@ async def test_device_alarms_while_it_hangs_and_while_it_is_read_only(
             seen[:] = await reports.devices(recount=False)
 
         await snapshot()
-        alerts.report(lambda: node.device_gauges(seen))
+        alerts.report(lambda: watch.device_gauges(seen))
         await alerts.is_quiet("DeviceHung", "DeviceReadOnly")
         with monkeypatch.context() as disk:
             disk.setattr(made.files.inner, "is_read_only", lambda _: not answers.wait())
@@ -316,7 +316,7 @@ async def test_commits_are_unusual_while_they_take_ten_times_as_long_as_on_other
 
 @proves("CertificateEnding", "CertificateAboutToEnd")
 async def test_certificate_alarms_ever_louder_until_it_is_renewed(alerts: Bench, world: World) -> None:  # noqa: F811
-    alerts.report(lambda: node.of_certificate(world.own.get_status().life, world.clock.unix_ms()))
+    alerts.report(lambda: watch.of_certificate(world.own.get_status().life, world.clock.unix_ms()))
     world.clock.advance(68 * DAY)
     await alerts.is_quiet("CertificateEnding")
     world.clock.advance(2 * DAY)
@@ -353,7 +353,7 @@ async def test_operator_who_stays_away_is_named_until_revoked(alerts: Bench, tmp
         membership = Membership(NodeId(1), {})
         membership.update_operators(meta.view.operators())
         network.OPERATORS_LEFT.watch(lambda: network._measure_operator_expiry(membership, now_ms))
-        alerts.report(lambda: control.operator_gauges(meta.view.operators().operators, now_ms))
+        alerts.report(lambda: watch.operator_gauges(meta.view.operators().operators, now_ms))
         now_ms += 15 * DAY * 1000
         await alerts.is_quiet("OperatorCertificateEnding")
         now_ms += 10 * DAY * 1000

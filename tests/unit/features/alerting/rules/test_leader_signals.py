@@ -12,7 +12,7 @@ import pytest
 
 from dwd.api.admin.rpc import raft_status
 from dwd.base.ids import NodeId, stamp_from_unix_ms
-from dwd.features.alerting.signals import gauges, node
+from dwd.features.alerting.signals import gauges, watch
 from dwd.features.alerting.signals.watch import StateWatch
 from dwd.meta.core.control.commands import SetNodeLiveness
 from dwd.meta.core.control.job_rows import JobState
@@ -25,7 +25,7 @@ from tests.support.fakes.object_node import object_node
 @pytest.fixture
 async def context(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Any]:
     """A leader with a real control, and no replica of any shard."""
-    monkeypatch.setattr(node, "of_certificate", lambda *_: ())
+    monkeypatch.setattr(watch, "of_certificate", lambda *_: ())
     async with object_node(tmp_path) as real:
         yield MagicMock(meta=real.meta, clock=CLOCK, blocks=AsyncMock(), **{"workers.quiet.period": None})
 

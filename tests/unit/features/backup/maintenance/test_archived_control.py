@@ -6,7 +6,7 @@ import pytest
 
 from dwd.base.errors import Corrupt, Unavailable
 from dwd.base.json_form import to_json
-from dwd.features.backup.capture import control_archiver, flush
+from dwd.features.backup.capture import archiver, flush
 from dwd.features.backup.capture.archiver import Shipper
 from dwd.features.backup.capture.control_drift import ControlDrift
 from dwd.features.backup.capture.policy_cursors import policy_cursors
@@ -51,7 +51,7 @@ class Archive:
 
 @pytest.fixture
 async def archive(keep, monkeypatch):
-    monkeypatch.setattr(control_archiver, "WHOLE_BYTES_MAX", 4_096)
+    monkeypatch.setattr(archiver, "WHOLE_BYTES_MAX", 4_096)
     await keep.retain(last=1, continuous=True)
     for number in range(60):
         await keep.parts.meta.control(CreateUser(name=f"user-{number:02}"), deadline=soon())
@@ -78,7 +78,7 @@ async def test_every_state_is_restored_and_counts_as_saved(archive):
 
 
 async def test_small_store_gets_whole_states(archive, monkeypatch):
-    monkeypatch.setattr(control_archiver, "WHOLE_BYTES_MAX", 1 << 18)
+    monkeypatch.setattr(archiver, "WHOLE_BYTES_MAX", 1 << 18)
     archive.shipper = None
     assert [await archive.ship(CreateUser(name=user)) for user in ("ann", "bob")] == [False, False]
 
@@ -111,7 +111,7 @@ async def test_damaged_base_is_reported_and_a_restore_takes_the_closest_state(ar
     assert b"user-59" in await view.control()
     assert base.name in view.doubts[0]
     if damage is flip:
-        archive.shipper._control_archiver._base.check_at -= control_archiver.CHECK_SECONDS
+        archive.shipper._control_archiver._base.check_at -= archiver.CHECK_SECONDS
     assert not await archive.ship(CreateUser(name="bob"))
     await archive.check([max(archive.states)])
 
@@ -155,6 +155,6 @@ async def test_base_is_locked_for_as_long_as_the_changes_to_it(archive, monkeypa
     async def lock(_writer, paths, _stamp):
         locked.extend(paths)
 
-    monkeypatch.setattr(control_archiver.Writer, "_apply_object_lock", lock)
+    monkeypatch.setattr(archiver.Writer, "_apply_object_lock", lock)
     assert await archive.ship(CreateUser(name="ann"))
     assert {str(file.relative_to(archive.keep.directory)) for file in archive.files()} <= set(locked)

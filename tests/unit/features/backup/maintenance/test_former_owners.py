@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from dwd.base.errors import SafetyRefused
-from dwd.features.backup.maintenance import former_owners
+from dwd.features.backup.maintenance import prune_job
 from dwd.features.backup.repository.chain import append_manifest, write_end_marker
 from dwd.features.backup.repository.core.values import ArchiveEnd
 from dwd.features.backup.repository.repository import Repository
@@ -123,7 +123,7 @@ async def test_late_segment_does_not_count_after_an_unusual_takeover(keep, forme
     if cause == "release 1.3":
         monkeypatch.setattr(Repository, "take_over", change_only_the_owner)
     else:
-        monkeypatch.setattr(former_owners, "FENCES_MAX", 1)
+        monkeypatch.setattr(prune_job, "FENCES_MAX", 1)
     first = await back_up(former, [FIRST], 10)
     await append_manifest(former.repository, replace(first, policy="other"))
     await ship(former, 0, 20, [change(15, SECOND)])

@@ -15,8 +15,7 @@ from dwd.base.card_numbers import find_card_numbers, mask_card_numbers
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.formats.audit.events import TEXT_FIELDS, AuditEvent, Kind, Outcome, decode_event, encode_event
 from dwd.base.formats.classification import DataClass
-from dwd.features.compliance.classification.core.card_scanner import CardScanner
-from dwd.features.compliance.classification.core.detectors import detect
+from dwd.features.compliance.classification.core.detectors import CardScanner, detect
 from dwd.features.compliance.settings import ALLOWED_NUMBERS
 from dwd.runtime.observability import logs
 from tests.support.features.classification import CARD, MASKED

@@ -8,7 +8,7 @@ from typing import Any
 import duckdb
 import pytest
 
-from dwd.features.sql.guard.functions import REFUSED, TABLE_FUNCTIONS, explain_scalar_denial
+from dwd.features.sql.guard.names import REFUSED, TABLE_FUNCTIONS, explain_scalar_denial
 
 # They reach files, secrets, settings, logs, Python objects or the catalogue, or run text.
 REFUSED_TABLE_FUNCTIONS = re.compile(

@@ -8,7 +8,7 @@ from dwd.features.sql.core.catalogue import Catalogue, Table
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.core.statements import Statement
 from dwd.features.sql.guard.check import check
-from dwd.features.sql.guard.functions import REFUSED, TABLE_FUNCTIONS
+from dwd.features.sql.guard.names import REFUSED, TABLE_FUNCTIONS
 from dwd.features.sql.guard.watch import detect_injections
 from tests.sql_corpus.ordinary import DOCS
 

@@ -7,7 +7,7 @@ import pytest
 from dwd.base.errors import DwError
 from dwd.features.sql.core.errors import position
 from dwd.features.sql.core.statements import Encoding, Mode, Value
-from dwd.features.sql.postgres.core.copy_options import parse_copy_options
+from dwd.features.sql.postgres.core.splitter import parse_copy_options
 from dwd.features.sql.postgres.core.types import BY_NAME, type_of
 from tests.support.fakes.postgres_client import messages_in, told
 from tests.support.fakes.sql_worker import Sql

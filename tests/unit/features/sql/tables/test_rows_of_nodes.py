@@ -24,7 +24,7 @@ from dwd.features.sql.api import repair_history
 from dwd.features.sql.core.pages import Row
 from dwd.features.sql.core.ranges import Range, complement, encode_time_bound, point
 from dwd.features.sql.core.scans import Scan
-from dwd.features.sql.tables import events
+from dwd.features.sql.tables import system_tables
 from dwd.runtime.observability.query import Answer, Query, Span
 from tests.support.fakes.history_node import MIDNIGHT_MS, HistoryNode
 from tests.support.fakes.manual_clock import ManualClock
@@ -155,8 +155,8 @@ async def test_audit_and_events_are_refused_when_their_copy_may_be_old(monkeypat
     async def stale(*_: object) -> tuple[None, bool]:
         return None, True
 
-    monkeypatch.setattr(events, "read_history", stale)
+    monkeypatch.setattr(system_tables, "read_history", stale)
     scan = SimpleNamespace(period=lambda: (0, 1), only=lambda _: "")
-    for rows in (events.event_rows(None, scan), scan_audit_rows(SimpleNamespace(head=stale), {}, scan)):
+    for rows in (system_tables.event_rows(None, scan), scan_audit_rows(SimpleNamespace(head=stale), {}, scan)):
         with pytest.raises(Unavailable, match="may be missing its newest rows"):
             await every(rows)

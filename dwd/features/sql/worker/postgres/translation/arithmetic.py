@@ -1,8 +1,13 @@
-"""Translates PostgreSQL's arithmetic and rounding into DuckDB expressions that give the same results."""
+"""Translates PostgreSQL's arithmetic and rounding into DuckDB expressions that give the same results.
+
+Float arithmetic is checked, so that it fails on overflow or underflow. A chain of operators, such as a * b * c, is
+checked once as a whole, not after each operator.
+"""
 
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
 from typing import LiteralString
 
 from dwd.features.sql.guard.checked import Node
@@ -13,7 +18,18 @@ from dwd.features.sql.worker.postgres.translation.literals import coerce_untyped
 from dwd.features.sql.worker.postgres.translation.macros import as_numeric, call_macro
 from dwd.features.sql.worker.postgres.translation.rounding import DIGITS, as_float, is_exact_quotient, round_digits
 from dwd.features.sql.worker.postgres.translation.text_forms import FREE_SCALE
-from dwd.features.sql.worker.syntax.expressions import call, cast, constant, fill, get_precision_and_scale, literal_of
+from dwd.features.sql.worker.syntax.expressions import (
+    call,
+    cast,
+    conjunction,
+    constant,
+    evaluate_once,
+    fill,
+    get_precision_and_scale,
+    literal_of,
+    map_tree,
+)
+from dwd.features.sql.worker.syntax.scopes import group_keys
 
 _NUMBERS = frozenset({"int", "decimal", "numeric", "float", "real"})
 _EXACT = frozenset({"int", "decimal", "numeric"})
@@ -31,6 +47,8 @@ _BUCKET: LiteralString = """CASE WHEN $4 <= 0 THEN error('the count of buckets m
 _NARROWED: LiteralString = """CASE WHEN $1 <> $1::DECIMAL(28, 9)
     THEN error('a product has too many decimals; cast its factors to numeric(38, n) or float8')
     ELSE $1::DECIMAL(28, 9) END"""
+# The cast fails, and `worker.failures` takes the message from it.
+_CHECKED: LiteralString = "CASE WHEN $1 THEN '#range: a float is out of range'::FLOAT ELSE $2 END"
 
 
 def _widen(context: Context, given: list[Node]) -> list[Node]:
@@ -186,3 +204,71 @@ RULES: Rules = {
     "exp(_)": _translate_power,
     "width_bucket(_, _, _, _)": _translate_width_bucket,
 }
+
+
+def add_overflow_checks(query: Node) -> Node:
+    """Returns the query with an overflow check around each expression that is marked with "may_overflow"."""
+    if not any(part.get("may_overflow") for part in walk_nodes(query)):
+        return query
+    keys = {_fingerprint(key) for part in walk_nodes(query) for key in group_keys(part)}
+
+    def collect_chain(node: Node, terms: list[Node]) -> Node:
+        """Collects a chain of operators to check once, and appends its operands to `terms`.
+
+        A chain ends at a GROUP BY key, which must look the same everywhere. It also ends at a divisor, where an
+        infinity would vanish as zero.
+        """
+        given = []
+        for index, part in enumerate(arguments(node)):
+            is_inner = all(item.get("may_overflow") and item.get("is_operator") for item in (node, part))
+            if is_inner and (function_name(node), index) != ("/", 1) and not (keys and _fingerprint(part) in keys):
+                given.append(collect_chain(part, terms))
+            else:
+                given.append(map_tree(part, add_check))
+                terms.append(given[-1])
+        rest = map_tree(node | {"arguments": [], "alias": "", "may_overflow": False}, add_check)
+        return call(node["function_name"], *given, like=rest)
+
+    def add_check(node: Node) -> Node | None:
+        if not node.get("may_overflow"):
+            return None
+        terms: list[Node] = []
+        value = collect_chain(node, terms)
+        tests = [fill("isfinite($1::DOUBLE)", part) for part in terms]
+        test = fill("NOT isfinite($1)", value)
+        if node.get("is_operator"):
+            test = conjunction("OR", conjunction("AND", test, *tests), *_build_underflow_tests(value, terms))
+        elif any("subquery" in part for part in walk_nodes(value)):
+            terms = [value]  # with a second aggregate, each level would repeat the next
+        else:
+            test, terms = conjunction("AND", test, call("bool_and", *tests, like=value | {"distinct": False})), []
+        return evaluate_once(fill(_CHECKED, test, value), terms) | {"alias": node.get("alias", "")}
+
+    return map_tree(query, add_check)
+
+
+def _build_underflow_tests(node: Node, terms: list[Node]) -> Iterator[Node]:
+    """Yields an underflow test for each product in a chain.
+
+    The test is true if the product is zero although no factor is zero.
+    """
+    if any(node is part for part in terms):
+        return
+    parts = arguments(node)
+    if function_name(node) in {"*", "/"}:
+        parts = _find_factors(node, terms)
+        tests = (fill("$1::DOUBLE::BOOLEAN AND isfinite($2::DOUBLE)", part, part) for part in parts)
+        yield conjunction("AND", fill("NOT $1::BOOLEAN", node), *tests)
+    for part in parts:
+        yield from _build_underflow_tests(part, terms)
+
+
+def _find_factors(node: Node, terms: list[Node]) -> list[Node]:
+    if function_name(node) not in {"*", "/"} or any(node is part for part in terms):
+        return [node]
+    return [factor for part in arguments(node) for factor in _find_factors(part, terms)]
+
+
+def _fingerprint(node: Node) -> tuple[str, ...]:
+    """Returns the names of an expression's operations that may overflow, for comparison with GROUP BY keys."""
+    return tuple(function_name(part) for part in walk_nodes(node) if part.get("may_overflow"))

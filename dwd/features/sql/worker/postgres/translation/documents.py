@@ -1,6 +1,10 @@
 """Translates the operators and functions on `json` and `jsonb`.
 
 `Rewriter` has already renamed the operators ->, #> and #>> to ~>, ~/> and ~/>>.
+
+DuckDB's functions would round JSON numbers by converting them to doubles. If a document has a number that would change,
+its numbers are temporarily replaced by strings that begin with NUL. These cannot be confused with real values, because
+PostgreSQL never extracts a string that contains NUL.
 """
 
 from __future__ import annotations
@@ -16,11 +20,6 @@ from dwd.features.sql.worker.postgres.translation.context import (
     as_kind,
     template_rule,
     unsupported_error,
-)
-from dwd.features.sql.worker.postgres.translation.json_numbers import (
-    expand_exponent,
-    quote_json_numbers,
-    unquote_json_numbers,
 )
 from dwd.features.sql.worker.postgres.translation.literals import coerce_untyped
 from dwd.features.sql.worker.postgres.translation.text_forms import (
@@ -59,6 +58,20 @@ _AS_WRITTEN: LiteralString = f"""CASE WHEN $1 IS NULL OR $1[1] NOT IN ('[', '{{'
 
 DuckDB extracts compact JSON, but PostgreSQL keeps the document's text.
 """
+# The appended number makes the last match end with the text, so that no match begins inside a string.
+_PROTECTED: LiteralString = r"""CASE WHEN list_bool_or(list_transform(json_keys(concat('[', $1::VARCHAR, ']'), '$..*'),
+        lambda "#keys": CASE WHEN len("#keys") > 1 THEN list_unique("#keys") < len("#keys") END))
+    THEN '#data: a JSON object repeats a key; json_extract() takes its first value'::INT::VARCHAR
+    WHEN json_type(json_extract($1, $2)) IN ('DOUBLE', 'ARRAY', 'OBJECT')
+    AND regexp_matches($1::VARCHAR,
+        '(^|[:,\[])\s*-?(\d+\.\d+0|0\.0000\d+|[\d.]{17,}|[\d.]+[eE][-+]?\d+)\s*([,\]}]|$)')
+    THEN regexp_replace($1::VARCHAR || ' 0',
+        '((?:"(?:[^"\\]|\\.)*"|[^"\d])*?)(-?\d+(?:\.\d+)?(?:[eE][-+]?\d+)?)', '\1"\\u0000\2"', 'g')[:-11]
+    ELSE $1::VARCHAR END"""
+_POINT: LiteralString = r"""len(regexp_extract($1, '\d+')) + regexp_extract($1, '[eE](.*)', 1)::DECIMAL(3)::INT"""
+_DIGITS: LiteralString = r"regexp_replace($1, '[eE].*|\D', '', 'g')"
+_SHIFTED: LiteralString = r"""regexp_replace(regexp_extract($1, '^-') || '0' || rpad($2, greatest($3, 0)::INT, '0')
+    || '.' || repeat('0', -$3) || $2[greatest($3, 0) + 1:], '^(-?)0*(\d+(?:\.\d+)?)\.?$', '\1\2')"""
 
 
 def normalize_jsonb(context: Context, node: Node) -> Node:
@@ -179,3 +192,25 @@ RULES: Rules = {
     "json_array_elements jsonb_array_elements json_array_elements_text jsonb_array_elements_text(_)": _unnest_elements,
     "json_object_keys(_)": template_rule(f"unnest(json_keys({_OBJECT}))"),
 }
+
+
+def expand_exponent(number: Node) -> Node:
+    """Builds an expression that rewrites a number's text without its exponent, as `jsonb` prints it.
+
+    An exponent of more than three digits is an error.
+    """
+    return fill(_SHIFTED, number, fill(_DIGITS, number), fill(_POINT, number))
+
+
+def quote_json_numbers(document: Node, path: Node | None = None) -> Node:
+    """Builds an expression for a document's text in which the numbers are quoted, so that they keep their digits.
+
+    To save time, they are quoted only if the value at `path` can contain a number. The expression fails if an object
+    repeats a key, because DuckDB would take the first value and PostgreSQL the last.
+    """
+    return fill(_PROTECTED, document, path or constant("$"))
+
+
+def unquote_json_numbers(part: Node) -> Node:
+    """Undoes `quote_json_numbers` on an extracted value, and returns its text as JSON or as a string."""
+    return fill(r"""regexp_replace($1::VARCHAR, '^\x00([-+.\deE]+)$|"\\u0000([-+.\deE]+)"', '\1\2', 'g')""", part)

@@ -29,6 +29,7 @@ from dwd.features.sql.worker.postgres.translation import (
     strings,
     times,
 )
+from dwd.features.sql.worker.postgres.translation.arithmetic import add_overflow_checks
 from dwd.features.sql.worker.postgres.translation.casts import cast_numerics_to_real, translate_cast
 from dwd.features.sql.worker.postgres.translation.columns import (
     ColumnNames,
@@ -45,7 +46,6 @@ from dwd.features.sql.worker.postgres.translation.comparisons import (
 from dwd.features.sql.worker.postgres.translation.context import Context, Rules, branches, table_of
 from dwd.features.sql.worker.postgres.translation.guards import guard_aggregates, guard_subqueries
 from dwd.features.sql.worker.postgres.translation.literals import coerce_operands, coerce_values, translate_literal
-from dwd.features.sql.worker.postgres.translation.overflow import add_overflow_checks
 from dwd.features.sql.worker.postgres.translation.rounding import round_columns, round_keys, round_operands
 from dwd.features.sql.worker.postgres.translation.stars import expand_stars
 from dwd.features.sql.worker.syntax.expressions import (
