@@ -8,9 +8,7 @@ from __future__ import annotations
 
 import pytest
 
-from perf.harness.meter import Meter
-from perf.peers.single_servers import Quickstart
-from tests.support.s3.second_servers import SecondServer
+from tests.support.daemons.metered import run_metered_node
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 CALLS_MAX = {"put": 2_200, "get": 660}
@@ -20,12 +18,7 @@ BODY = bytes(range(256)) * 16
 
 
 def test_small_put_and_get_stay_within_their_calls(tmp_path):
-    node = Quickstart(tmp_path / "node", environment=Meter.environment(tmp_path / "counts"))
-    try:
-        node.up()
-        meter = Meter({"node": node.pids[0]}, tmp_path / "counts")
-        keys = {name: node.s3[name] for name in ("endpoint", "access_key", "secret_key")}
-        s3 = SecondServer(name="dwd", **keys).client()
+    with run_metered_node(tmp_path) as (meter, s3):
         s3.create_bucket(Bucket="small")
         send = {
             "put": lambda key: s3.put_object(Bucket="small", Key=key, Body=BODY),
@@ -39,6 +32,4 @@ def test_small_put_and_get_stay_within_their_calls(tmp_path):
             return sum(count // REQUESTS for count in calls.values())  # the division drops most background work
 
         least = {verb: min(count_calls(verb, turn) for turn in range(ROUNDS)) for verb in CALLS_MAX}
-    finally:
-        node.down()
     assert all(CALLS_MAX[verb] / 2 < calls <= CALLS_MAX[verb] for verb, calls in least.items()), least

@@ -9,9 +9,7 @@ import json
 
 import pytest
 
-from perf.harness.meter import Meter
-from perf.peers.single_servers import Quickstart
-from tests.support.s3.second_servers import SecondServer
+from tests.support.daemons.metered import run_metered_node
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 REQUESTS = 30
@@ -45,12 +43,7 @@ PROPOSALS = {use_bucket: 6, set_policy: 1, upload_one_part: 3, list_buckets: 0}
 
 
 def test_requests_take_no_needless_proposal(tmp_path):
-    node = Quickstart(tmp_path / "node", environment=Meter.environment(tmp_path / "counts"))
-    try:
-        node.up()
-        meter = Meter({"node": node.pids[0]}, tmp_path / "counts")
-        keys = {name: node.s3[name] for name in ("endpoint", "access_key", "secret_key")}
-        s3 = SecondServer(name="dwd", **keys).client()
+    with run_metered_node(tmp_path) as (meter, s3):
         s3.create_bucket(Bucket="kept")
 
         for send, expected in PROPOSALS.items():
@@ -60,5 +53,3 @@ def test_requests_take_no_needless_proposal(tmp_path):
             proposals = calls["dwd/meta/codec.py:encode_envelope"] - calls["dwd/meta/core/audit/apply.py:_append"]
             assert proposals // REQUESTS == expected, send.__name__  # the division drops the background work
             assert not calls["dwd/features/audit/recording/recorder.py:record"], send.__name__
-    finally:
-        node.down()
