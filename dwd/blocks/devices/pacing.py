@@ -25,9 +25,8 @@ from dwd.base.clock import Clock
 from dwd.base.ids import DeviceId
 from dwd.base.limits import BLOCK_BYTES
 from dwd.base.units import MIB
-from dwd.runtime import pacing as adaptive
 from dwd.runtime.budget import ByteBudget
-from dwd.runtime.pacing import LOOK_SECONDS, AdaptivePacer, TokenBucket
+from dwd.runtime.pacing import LOOK_SECONDS, WINDOW_SECONDS, AdaptivePacer, LatencySignal, TokenBucket
 
 CEILING_BYTES = 256 * MIB
 """The bytes per second of a fast hard disk. It limits re-encoding, and is the basis of URGENT_SHARE."""
@@ -50,11 +49,6 @@ SEEK_BYTES = QUEUE_BYTES // 4
 URGENT_SHARE = 0.25
 URGENT_FACTOR = 4.0
 """The rate of urgent repairs as a multiple of the normal rate, when an operator has fixed that rate."""
-
-# Programs may import these names from here.
-CALM_LOOKS, CALM_WEIGHT, GROWTH, SHRINK = adaptive.CALM_LOOKS, adaptive.CALM_WEIGHT, adaptive.GROWTH, adaptive.SHRINK
-SAMPLES_MAX, SAMPLES_MIN = adaptive.SAMPLES_MAX, adaptive.SAMPLES_MIN
-SLOWER_FACTOR, WINDOW_SECONDS = adaptive.SLOWER_FACTOR, adaptive.WINDOW_SECONDS
 
 
 class DevicePacer:
@@ -165,7 +159,7 @@ class DevicePacer:
             auto.record_work(size)
         return pause
 
-    def _sample_lag(self, signal: adaptive.LatencySignal) -> None:
+    def _sample_lag(self, signal: LatencySignal) -> None:
         now = self._clock.monotonic()
         if now - self._lag_sampled_at[signal] >= LOOK_SECONDS:
             self._lag_sampled_at[signal] = now

@@ -41,9 +41,6 @@ _SIGNAL_BY_OPERATION = {
     "ListObjectsV2": "list",
 }
 
-# Programs may import these names from here.
-BUSY_A_SECOND, PACE = 10, 3.0
-
 
 class Pace:
     """Throttles a backup or a restore on one node.

@@ -14,8 +14,8 @@ from dwd.base.policy import AUTO, Policy
 from dwd.base.versions import UNLOCKED, Versioning
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.saved_control import SavedBucket
-from dwd.features.backup.restore import history
 from dwd.features.backup.restore.core.items import Item, check_destination_key
+from dwd.features.backup.restore.history import STRAY_OWNER, update_restore_record
 from dwd.features.backup.restore.planner import (
     require_restorable,
     truncate_notes,
@@ -31,8 +31,6 @@ from dwd.meta.core.shard.commands import UnsealBucket
 from dwd.objects.at_rest import object_encryption
 from dwd.objects.core.object_lock import LockRule, encode_rule
 from dwd.objects.encryption import EncryptionMode
-
-STRAY_OWNER = history.STRAY_OWNER
 
 
 async def prepare_bucket(job: SliceJob, source: Source, items: Sequence[Item]) -> BucketRow | None:
@@ -76,7 +74,7 @@ async def execute_commands(
                 for group in dr.meta.holders(command.bucket):
                     await job.shard(group, UnsealBucket(bucket=command.bucket, bucket_epoch=receipt.bucket_epoch))
     if settings.notes:
-        await history.update_restore_record(
+        await update_restore_record(
             dr,
             job.fence,
             lambda record: replace(record, notes=truncate_notes(list(dict.fromkeys((*record.notes, *settings.notes))))),

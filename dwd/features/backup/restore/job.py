@@ -29,7 +29,7 @@ from dwd.features.backup.core.saved_control import SavedControl
 from dwd.features.backup.repository.archive import FOR_EVER
 from dwd.features.backup.repository.reader import read_named_key_states
 from dwd.features.backup.repository.salvage.view import SalvageView
-from dwd.features.backup.restore import attempts, destination, history, outcome, records
+from dwd.features.backup.restore import attempts, history, outcome, records
 from dwd.features.backup.restore.attempts import shards_of
 from dwd.features.backup.restore.completion import dismiss_completed
 from dwd.features.backup.restore.core.projection import Step, project_restore
@@ -64,9 +64,6 @@ _log = structlog.get_logger("dwd.dr")
 
 GIVE_UP = "give the restore up"
 """The only step of a restore with `--versions none` that cannot use its backup. It abandons earlier attempts."""
-
-# Programs may import this name from here.
-STRAY_OWNER = destination.STRAY_OWNER
 
 
 class RestoreKind:
