@@ -198,6 +198,44 @@ jobs:
           tests/unit/tools/test_dashboards.py tests/unit/base/validation/test_json_schema.py
           tests/integration/test_sql_postgres_answers.py
 
+  conformance:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          persist-credentials: false
+      - uses: actions/checkout@v7
+        with:
+          repository: ceph/s3-tests
+          ref: 5b3987116eca0b4b8fa57d6b10f3db57bab196b6
+          path: dist/s3-tests
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.14" # for .venv-s3; the next Python becomes the default
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
+      - run: make s3-conformance S3_TESTS=dist/s3-tests
+
+  fips:
+    # Ubuntu ships no FIPS provider, so the campaign skips this test.
+    runs-on: ubuntu-24.04
+    container: python:3.15-trixie
+    timeout-minutes: 20
+    env:
+      FIPS_MODULE: /usr/lib/x86_64-linux-gnu/ossl-modules/fips.so
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          persist-credentials: false
+      - run: apt-get update && apt-get install --yes --no-install-recommends openssl-provider-fips
+      - run: make setup && .venv/bin/python -m pytest -m campaign tests/integration/test_fips.py
+
   others:
     runs-on: ubuntu-24.04
     timeout-minutes: 120

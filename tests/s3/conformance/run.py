@@ -29,6 +29,7 @@ from tests.support.daemons.harness import Cluster
 from tests.support.fakes.iam import Provider
 
 ROOT = Path(__file__).resolve().parents[3]
+KNOWN_FAILURES = Path(__file__).with_name("known_failures.txt")
 SUITE, STS_SUITE = "s3tests/functional/test_s3.py", "s3tests/functional/test_sts.py"
 IAM_SUITE = "s3tests/functional/test_iam.py"
 SUITES = {"s3": SUITE, "sts": STS_SUITE, "iam": IAM_SUITE}
@@ -64,7 +65,8 @@ def main() -> None:
         options.json.write_text(found.json() + "\n")
     failures = "".join(f"{name}: {error}\n" for name, error in found.failures.items())
     sys.stdout.write(f"\n{failures}\n{found.table()}\n")
-    sys.exit(1 if found.failures else 0)
+    if unexpected := found.list_unexpected(KNOWN_FAILURES.read_text()):
+        sys.exit(f"these failures are not in {KNOWN_FAILURES.name}: {', '.join(unexpected)}")
 
 
 def arguments() -> argparse.Namespace:

@@ -152,6 +152,10 @@ class Scorecard:
             not_offered=sum(row.not_offered for row in self.rows),
         )
 
+    def list_unexpected(self, known: str) -> list[str]:
+        """Returns the failed tests that `known` does not name. It has one name on each line."""
+        return sorted(self.failures.keys() - set(known.splitlines()))
+
     def json(self) -> str:
         return json.dumps({**asdict(self), "total": asdict(self.total)}, indent=2)
 

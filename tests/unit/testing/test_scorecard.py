@@ -54,3 +54,8 @@ def test_scorecard_sets_apart_what_the_suites_own_server_fails() -> None:
 def test_what_only_we_set_apart_counts_in_the_last_line() -> None:
     results = [result("test_put"), result("test_torrent", passed=False), result("test_get", "fails_on_rgw")]
     assert scorecard(results).table().endswith("1 of 2.")
+
+
+def test_only_failures_that_are_not_listed_are_unexpected() -> None:
+    found = scorecard([result("test_copy", passed=False), result("test_copy_twice", passed=False), result("test_cors")])
+    assert found.list_unexpected("# copies\ntest_copy_twice\ntest_cors\n") == ["test_copy"]
