@@ -158,7 +158,7 @@ class MirrorKind:
         """Aborts incomplete uploads, and keeps the mirrored objects. Uploads that cannot be aborted are logged."""
         spec = read_spec(job.arguments)
         uploads = list(list_open_uploads(job.cursor, await self._records.read_findings(job.id)).values())
-        await self._records.forget(spec, job.fence)
+        await self._records.forget_history(spec, job.fence)
         try:
             _, target = await self._open_buckets(spec)
             while uploads:
@@ -177,6 +177,7 @@ class MirrorKind:
                     error=error.message,
                     hint="abort that upload in the target",
                 )
+        await self._records.forget_findings(job.fence)  # last, because a retry needs their uploads
 
     def _bind(self, spec: MirrorSpec, job: JobId, plan: JobPlan) -> MirrorSpec:
         return replace(spec, between=self._places.bind(spec.between, job, plan))

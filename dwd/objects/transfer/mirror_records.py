@@ -162,13 +162,15 @@ class MirrorRecords:
     async def save_findings(self, findings: Findings, fence: Fence) -> None:
         _ = await self._findings.put(job_name(fence.job), findings, fence=fence)
 
-    async def forget(self, spec: MirrorSpec, fence: Fence) -> None:
-        """Removes the records of a cancelled mirror, so that the next one accepts the target as it is."""
+    async def forget_history(self, spec: MirrorSpec, fence: Fence) -> None:
+        """Removes the history of a cancelled mirror, so that the next one accepts the target as it is."""
         if (history := await self.find_history(spec)) and history.job == fence.job:
             if twin := self._find_twin(spec, fence.job):
                 await self.update_history(spec, lambda old: replace(old, job=twin), fence)
             else:
                 _ = await self._histories.remove(name_history(spec), fence=fence)
+
+    async def forget_findings(self, fence: Fence) -> None:
         _ = await self._findings.remove(job_name(fence.job), fence=fence)
 
     def _find_twin(self, spec: MirrorSpec, job: JobId) -> JobId | None:

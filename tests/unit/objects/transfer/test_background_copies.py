@@ -9,12 +9,13 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from dwd.base.errors import PermissionDenied
+from dwd.base.errors import PermissionDenied, Unavailable
 from dwd.base.units import MIB
 from dwd.objects.transfer import background_copies, follower
 from dwd.objects.transfer.background_copies import AT_ONCE, Lane
 from dwd.objects.transfer.core.marks import read_digests
-from dwd.objects.transfer.core.progress import decode_status
+from dwd.objects.transfer.core.progress import OpenUpload, decode_status
+from dwd.objects.transfer.mirror_records import Findings
 from tests.support.fakes.mirror_site import MirrorSite
 from tests.support.fakes.two_sides import held, put_in_parts
 from tests.support.fakes.waiting import until
@@ -294,6 +295,20 @@ async def test_uploads_without_room_in_the_cursor_are_not_left_behind(site, monk
             await site.finish(*keys)
     counts = [call.await_count for call in calls.values()]
     assert counts == ([6, 6, 0] if ending == "resumed" else [6, 0, 6])
+
+
+async def test_uploads_without_room_in_the_cursor_are_aborted_when_a_cancellation_is_retried(monkeypatch) -> None:
+    site = MirrorSite(outward="no")
+    await site.sides.open()
+    await site.follow()
+    upload = OpenUpload(key="k", etag="", upload=await site.target.begin_upload("k"), part_bytes=MIB)
+    await site.records.save_findings(Findings(uploads=(upload,)), site.job.fence)
+    monkeypatch.setattr(site.target, "abort_upload", abort := AsyncMock(side_effect=[Unavailable("a.b", "no"), None]))
+    with pytest.raises(Unavailable):
+        await site.kind.cancelled(site.job)
+    assert len(site.meta.rows) == 1  # the history is gone, so a new mirror need not wait
+    await site.kind.cancelled(site.job)
+    assert (abort.await_count, site.meta.rows) == (2, {})
 
 
 async def test_uploads_of_failed_copies_are_aborted_when_there_are_too_many(site, monkeypatch) -> None:
