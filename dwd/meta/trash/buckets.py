@@ -6,6 +6,8 @@ whatever reads them, even those of one name, must do so a page at a time.
 
 from __future__ import annotations
 
+from functools import lru_cache
+
 from dwd.base.clock import Clock
 from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, Stamp, stamp_ms
@@ -153,4 +155,9 @@ def _read_namesakes(view: ControlView, name: str) -> tuple[list[DeletedBucket], 
     rows = view.records(prefix)
     if len(rows) >= PAGE_ROWS_MIN and (newest := view.read_last_record(prefix)):
         return [from_json(DeletedBucket, newest.body)], False
-    return [from_json(DeletedBucket, row.body) for row in rows], True
+    return [_decode_cached(row.body) for row in rows], True
+
+
+@lru_cache(maxsize=8 * PAGE_ROWS_MIN)
+def _decode_cached(body: bytes) -> DeletedBucket:
+    return from_json(DeletedBucket, body)

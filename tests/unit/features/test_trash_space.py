@@ -625,6 +625,14 @@ async def test_blocks_of_many_deleted_namesakes_are_told_from_those_of_the_prese
     assert decode.call_count == 2  # one record for each block
 
 
+async def test_deleted_namesakes_are_not_decoded_again_for_each_block(site, monkeypatch) -> None:
+    view, block = site.node.meta.view, stamp_from_unix_ms(CLOCK.unix_ms()).to_bytes(8) + bytes(8)
+    await delete_buckets(site, ["tests"] * 3, size=1)
+    monkeypatch.setattr(buckets, "from_json", decode := Mock(wraps=buckets.from_json))
+    assert all(buckets.is_block_of_deleted_bucket(view, "tests", block) for _ in range(5))
+    assert decode.call_count == 3
+
+
 async def test_deleted_namesakes_are_read_with_pauses(site: Site, monkeypatch) -> None:
     await delete_buckets(site, ["tests", "tests-a", "tests", "tests"], size=1)
     monkeypatch.setattr(table, "PAGE_MAX", 1)
