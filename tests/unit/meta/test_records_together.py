@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -72,3 +73,10 @@ def test_deleted_buckets_count_toward_the_limit_only_before_version_23(control: 
     with pytest.raises(Busy):
         control.send(NEW)
     control.send(SetRecord(path=f"{KIND}/c/1", body=b"1"))
+
+
+def test_no_range_is_counted_when_all_records_fit(monkeypatch) -> None:
+    monkeypatch.setattr(table, "has_version", lambda *_: True)
+    tx = Mock(rows=Mock(return_value=[(table.RECORDS_MAX - 1,)]))
+    table._require_room(tx, [NEW], [None])
+    tx.rows.assert_called_once_with("SELECT count(*) FROM records")

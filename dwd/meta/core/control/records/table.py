@@ -138,8 +138,10 @@ def _require_room(tx: Tx, changes: Sequence[SetRecord], before: Sequence[bytes |
     )
     if added <= 0:
         return
-    statement = "SELECT (SELECT count(*) FROM records WHERE path < ?) + (SELECT count(*) FROM records WHERE path >= ?)"
-    ((count,),) = tx.rows(statement, ("", "") if counts_trash else (_TRASH_FIRST, _TRASH_END))
+    ((count,),) = tx.rows("SELECT count(*) FROM records")  # SQLite counts a table by pages, but a range by rows
+    if count + added > RECORDS_MAX and not counts_trash:
+        query = "SELECT (SELECT count(*) FROM records WHERE path < ?) + (SELECT count(*) FROM records WHERE path >= ?)"
+        ((count,),) = tx.rows(query, (_TRASH_FIRST, _TRASH_END))
     if count + added > RECORDS_MAX:
         raise Busy("meta.records", f"control keeps {RECORDS_MAX} records", hint="prune old backups")
 
