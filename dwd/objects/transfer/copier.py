@@ -23,6 +23,7 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import aclosing, asynccontextmanager
 from dataclasses import replace
+from functools import partial
 
 from dwd.base.errors import Conflict, Corrupt, DwError, NotFound
 from dwd.base.units import GIB, MIB
@@ -30,6 +31,7 @@ from dwd.meta.jobs.core.retries import is_outage
 from dwd.objects.core.checksums import composite_checksum, composite_etag, is_md5_etag
 from dwd.objects.core.ranges import ByteRange
 from dwd.objects.encryption import KmsOptions
+from dwd.objects.s3client.core.refusals import may_refuse_checksums
 from dwd.objects.s3client.ports import RemoteBucket, RemoteObject, RemoteReader
 from dwd.objects.transfer.contents import Hashes, hash_contents
 from dwd.objects.transfer.core.comparison import MARK, build_copy_headers
@@ -252,7 +254,20 @@ class Copier:
         self, wanted: RemoteObject, part_bytes: int, there: RemoteObject | None, *, keeps_etag: bool
     ) -> bool:
         """Copies with a multipart upload. With `keeps_etag`, aborts and returns False if the ETag would differ."""
-        spans, with_crc32 = split_into_parts(wanted.size, part_bytes), await self._needs_checksums(wanted.key)
+        send = partial(self._send_parts, wanted, part_bytes, there, keeps_etag=keeps_etag)
+        saved = self._uploads.get(self._get_upload_name(wanted.key))
+        if await self._needs_checksums(wanted.key) and (saved is None or saved.has_checksums):
+            try:
+                return await send(with_crc32=True)
+            except DwError as error:  # the server was tested only with a PUT
+                if not may_refuse_checksums(error):
+                    raise
+        return await send(with_crc32=False)
+
+    async def _send_parts(
+        self, wanted: RemoteObject, part_bytes: int, there: RemoteObject | None, *, keeps_etag: bool, with_crc32: bool
+    ) -> bool:
+        spans = split_into_parts(wanted.size, part_bytes)
         numbers, hashes, verified = range(1, len(spans) + 1), dict[int, Hashes](), set[bool]()
 
         async def hash_part(number: int) -> Hashes:

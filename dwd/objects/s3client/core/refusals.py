@@ -125,6 +125,11 @@ def is_unsupported(error: DwError) -> bool:
     return error.fields.get("s3_code") in {"NotImplemented", "InvalidArgument", "MethodNotAllowed"}
 
 
+def may_refuse_checksums(error: DwError) -> bool:
+    """Returns whether a multipart upload may have failed only because it had checksums."""
+    return is_unsupported(error) or error.fields.get("s3_code") in {"InvalidRequest", "InvalidPart", "MalformedXML"}
+
+
 def is_unknown(error: DwError) -> bool:
     """Returns whether the server refused with a code of its own, which may mean "try again".
 

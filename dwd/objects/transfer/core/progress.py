@@ -41,6 +41,10 @@ class OpenUpload:
     def name(self) -> str:
         return upload_name(self.key, self.version)
 
+    @property
+    def has_checksums(self) -> bool:
+        return "==" in self.etag  # the padding of a CRC32 in base64
+
 
 def upload_name(key: str, version: str) -> str:
     """Returns the name that identifies an open upload within a job."""

@@ -5,19 +5,24 @@ from __future__ import annotations
 import asyncio
 import zlib
 from dataclasses import replace
-from unittest.mock import AsyncMock
+from unittest.mock import DEFAULT, AsyncMock
 
 import pytest
 
-from dwd.base.errors import PermissionDenied
+from dwd.base.errors import PermissionDenied, Unavailable
 from dwd.base.units import DAY_SECONDS, MIB
+from dwd.base.versions import Versioning
+from dwd.objects.encryption import NOT_ENCRYPTED, Encryption, EncryptionMode
+from dwd.objects.s3client.core.refusals import parse_error_response
 from dwd.objects.s3protocol.checksums import encode_digest
 from dwd.objects.transfer import own_bucket
 from dwd.objects.transfer.core.marks import read_fingerprint
 from dwd.objects.transfer.core.part_sizes import PART_BYTES_MIN
 from dwd.objects.values import Checksum, ChecksumKind
+from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.support.fakes.mirror_site import MirrorSite
-from tests.support.fakes.two_sides import Unspoken, held, put_in_parts
+from tests.support.fakes.two_sides import Odd, Unspoken, held, put_in_parts
+from tests.support.objects.bodies import ADMIN
 
 PART = PART_BYTES_MIN
 SHAPES = {
@@ -43,13 +48,14 @@ async def store(site, bucket, shape: str, byte: bytes, **more) -> bytes:
     return b"".join(parts) or byte * 4
 
 
-async def start(server: str, shape: str, outward: str = "yes") -> MirrorSite:
+async def start(server: str, shape: str, outward: str = "yes", *, version: int = 23, **more) -> MirrorSite:
     site = MirrorSite(delete="yes", every="604800", outward=outward)
+    site.meta.active_version = version
     await site.sides.open()
     site.sides.far.opaque, site.sides.far.returns_checksums = server != "plain", server == "kms"
     await site.kind.queued(site.job.id, site.arguments)
     await site.write(site.source, {"other": b"x"})
-    await store(site, site.source, shape, b"o")
+    await store(site, site.source, shape, b"o", **more)
     await site.follow()
     assert site.status().health == "in sync"
     return site
@@ -90,6 +96,106 @@ async def test_own_copy_in_this_cluster_follows_its_source(server, shape) -> Non
     site = await start(server, shape, outward="no")
     await change_source(site, "write")
     assert (site.status().health, await site.differences()) == ("in sync", {})
+
+
+async def copy_replace_and_delete(site, server: str, shape: str) -> None:
+    """Checks each step of the life of a key, whose second contents have the size of its first."""
+    site.target.opaque, site.target.returns_checksums = server != "plain", server == "kms"
+    await site.write(site.source, {"other": b"x"})
+
+    async def await_copy() -> None:
+        async with asyncio.timeout(30):
+            while await site.differences():  # noqa: ASYNC110 - it polls with a deadline
+                await asyncio.sleep(0.01)
+
+    for byte in (b"o", b"p", b""):
+        expected = await (store(site, site.source, shape, byte) if byte else site.delete(site.source, "k"))
+        site.restart()
+        await site.follow(await_copy)
+        assert (site.status().health, await site.differences()) == ("in sync", {})
+        assert (site.target.reads[:], (await held(site.target)).get("k") == expected) == ([], True)
+        site.target.reads.clear()
+
+
+@pytest.mark.parametrize("shape", ["whole", "unequal parts", "equal parts"])
+@pytest.mark.parametrize("server", ["plain", "kms"])
+@pytest.mark.parametrize("packing", ["compressed", "encrypted"])
+async def test_own_copy_follows_a_packed_source(node, packing, server, shape) -> None:
+    site, is_encrypted = MirrorSite(delete="yes", every="604800"), packing == "encrypted"
+    await site.sides.open()
+    encryption = Encryption(mode=EncryptionMode.CLUSTER) if is_encrypted else NOT_ENCRYPTED
+    await node.service.set_bucket_at_rest(
+        ADMIN, "bkt", compression=int(not is_encrypted), encryption=encryption, deadline=soon()
+    )
+    site.source = site.sides.near = own_bucket.OwnBucket(node.service, CLOCK, "bkt")
+    await copy_replace_and_delete(site, server, shape)
+
+
+@pytest.mark.parametrize("shape", ["whole", "equal parts"])
+@pytest.mark.parametrize("server", ["plain", "kms"])
+async def test_own_copy_in_a_versioned_target_follows_its_source(node, server, shape) -> None:
+    site = MirrorSite(delete="yes", every="604800")
+    await site.sides.open()
+    await node.service.set_versioning(ADMIN, "bkt", Versioning.ENABLED, deadline=soon())
+    site.target = site.sides.far = Odd(node.service, CLOCK, "bkt")
+    await copy_replace_and_delete(site, server, shape)
+
+
+@pytest.mark.parametrize("change", ["write", "delete"])
+@pytest.mark.parametrize("shape", ["whole", "equal parts"])
+@pytest.mark.parametrize("server", SERVERS)
+async def test_own_copy_of_the_last_release_follows_its_source(server, shape, change) -> None:
+    site = await start(server, shape, version=22)
+    assert (await site.target.find("k")).headers.user["dwd-mirror"].count("-") == 1
+    site.meta.active_version = 23
+    site.restart()
+    await site.follow(rest)
+    await change_source(site, change)
+    assert (site.status().health, await site.differences()) == ("in sync", {})
+
+
+def refuse_checksums_of_parts(monkeypatch, site, step: str, code: str) -> None:
+    call = getattr(site.target, step)
+
+    async def refuse(*arguments, **more):
+        match step:
+            case "begin_upload":
+                has_checksum = more["checksum_kind"]
+            case "put_part":
+                has_checksum = arguments[3].get_crc32()
+            case _:
+                has_checksum = arguments[2][0].checksum
+        if has_checksum:
+            raise parse_error_response(400, {}, f"<Error><Code>{code}</Code></Error>".encode()).error
+        return await call(*arguments, **more)
+
+    monkeypatch.setattr(site.target, step, refuse)
+
+
+@pytest.mark.parametrize("change", ["write", "delete"])
+@pytest.mark.parametrize(
+    ("step", "code"),
+    [("begin_upload", "NotImplemented"), ("put_part", "InvalidRequest"), ("complete_upload", "InvalidPart")],
+)
+async def test_own_copy_follows_its_source_when_parts_must_have_no_checksums(monkeypatch, step, code, change) -> None:
+    site = await start("kms", "whole")
+    refuse_checksums_of_parts(monkeypatch, site, step, code)
+    await site.follow(lambda: store(site, site.source, "equal parts", b"p"), rest, rest)
+    assert (site.status().health, await site.differences(), site.status().findings.uploads) == ("in sync", {}, ())
+    await change_source(site, change)
+    assert (site.status().health, await site.differences()) == ("in sync", {})
+
+
+async def test_upload_is_resumed_when_parts_must_have_no_checksums(monkeypatch) -> None:
+    site = await start("kms", "whole")
+    refuse_checksums_of_parts(monkeypatch, site, "begin_upload", "NotImplemented")
+    errors = [Unavailable("remote.internal_error", "no"), DEFAULT]
+    monkeypatch.setattr(
+        site.target, "complete_upload", AsyncMock(wraps=site.target.complete_upload, side_effect=errors)
+    )
+    monkeypatch.setattr(site.target, "put_part", put_part := AsyncMock(wraps=site.target.put_part))
+    await site.follow(lambda: store(site, site.source, "equal parts", b"p"), rest, rest, rest, seconds=10)
+    assert (await site.differences(), put_part.await_count) == ({}, 3)
 
 
 @pytest.mark.parametrize("keep", ["source", "target"])
