@@ -41,7 +41,7 @@ class _SmallFile:
         self._files, self._inner = files, inner
         self.read_at, self.sync, self.size = inner.read_at, inner.sync, inner.size
         self.drop_cache, self.close, self.truncate = inner.drop_cache, inner.close, inner.truncate
-        self.bypass_cache = inner.bypass_cache
+        self.bypass_cache, self.find_data_end = inner.bypass_cache, inner.find_data_end
 
     def write_at(self, offset: int, buffers: Sequence[Buffer]) -> int:
         self._files.require(offset + sum(map(len, buffers)) - self._inner.size())
