@@ -30,6 +30,8 @@ FILE_NAMES = tuple(key for key in STRANGE_KEYS if "//" not in key and ".." not i
 """A server that keeps objects in directories has no empty or dotted parts of a path, and no bytes in a directory."""
 _numbers = count()
 
+UNENCRYPTED = set(Feature) - {Feature.SSE_S3, Feature.ENCRYPTED, Feature.KMS_CHECKSUM}
+
 
 @pytest.fixture(scope="class")
 def second(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[SecondServer]:
@@ -41,7 +43,7 @@ class OnSecondServer(RemoteBucketContract):
     """A bucket of its own for each test."""
 
     kind: ClassVar[str]
-    supports: ClassVar = set(Feature) - {Feature.IF_MATCH_UNQUOTED, Feature.SSE_S3, Feature.ENCRYPTED}
+    supports: ClassVar = UNENCRYPTED - {Feature.IF_MATCH_UNQUOTED}
 
     @pytest.fixture
     async def bucket(self, second: SecondServer) -> AsyncIterator[RemoteBucket]:
@@ -112,7 +114,7 @@ class TestGarage(OnSecondServer):
 @pytest.mark.campaign
 class TestCeph(OnSecondServer):
     kind = "ceph"
-    supports: ClassVar = set(Feature) - {Feature.IF_MATCH, Feature.SSE_S3, Feature.ENCRYPTED}
+    supports: ClassVar = UNENCRYPTED - {Feature.IF_MATCH}
     tells_parts: ClassVar = False
 
     async def test_file_is_not_replaced_when_versioning_is_on(self, bucket: HttpBucket, second: SecondServer) -> None:

@@ -237,7 +237,7 @@ async def test_only_the_drain_of_a_node_leaves_a_single_copy(site, standing, sch
 async def test_block_of_a_bucket_in_the_trash_does_not_hold_up_a_drain(site, monkeypatch):
     site.view.bucket, site.view.has_records = lambda _: None, lambda _: True
     site.view.records = lambda _: ()
-    monkeypatch.setattr("dwd.meta.trash.buckets.list_records", lambda *_: [SimpleNamespace()])
+    monkeypatch.setattr("dwd.meta.trash.buckets._read_namesakes", lambda *_: ([SimpleNamespace()], True))
     site.stop_writing_to(4, drained=True)
     await site.put("replica-3")
     assert await site.heal() == "replica-3"
