@@ -19,6 +19,8 @@ pytestmark = [pytest.mark.integration, pytest.mark.campaign]
 ALONE = "approvals=0"
 BODY = bytes(range(256)) * 1024
 ARBITER = "[arbiter]\nenabled = true\n"
+WITH_ANOTHER_SERVER = {"mirror-switch", "mirror-return"}
+"""These are run in test_mirror_clouds.py."""
 
 
 class Operator:
@@ -144,7 +146,7 @@ def test_runbooks_in_one_region(make_cluster, tmp_path, nodes, has_arbiter):
         operator.refused("region-failover", ALONE, saying="dwctl region")
         operator.refused("region-failback", ALONE, saying="dwctl region")
         replace_hardware(operator, nodes)
-        assert operator.tried == set(shipped())
+        assert operator.tried == set(shipped()) - WITH_ANOTHER_SERVER
 
 
 @pytest.mark.parametrize(("nodes", "has_arbiter"), [(2, False), (2, True), (3, False)], ids=["two", "arbiter", "three"])
@@ -201,4 +203,4 @@ def test_runbooks_in_a_federation(tmp_path, regions, witness):
         device = eu.ask("device", "list")["devices"][0]["id"]
         eu.refused("array-rebuild", f"device={device}", ALONE, saying="a device")
         eu.refused("node-replacement", "node=n1", "successor=spare", ALONE, saying="dwctl node list")
-        assert eu.tried == set(shipped())
+        assert eu.tried == set(shipped()) - WITH_ANOTHER_SERVER

@@ -57,7 +57,7 @@ def halted(cluster: Cluster, *words: str) -> str:
 
 def test_every_shipped_runbook_is_executed_here() -> None:
     elsewhere = {"damaged-objects": "test_damaged_objects.py", "leaked-key": "test_undo.py"}
-    elsewhere |= dict.fromkeys(("mirror-switch", "mirror-return"), "test_mirror_clouds.py")
+    elsewhere |= {"mirror-switch": "test_mirror_clouds.py", "mirror-return": "test_mirror_clouds.py"}
     tests = Path(__file__).read_text()
     assert {name for name in shipped() if f'"{name}",' not in tests and f'"{name}")' not in tests} == set(elsewhere)
     for name, file in elsewhere.items():
