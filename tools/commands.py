@@ -15,7 +15,7 @@ from dwd.node.cli import app as dwd
 
 HEAD = """# Commands
 
-`make docs` generates this page from the same text as `--help` and the man pages. [dwctl.md](scripting.md#using-dwctl)
+`make docs` generates this page from the same text as `--help` and the man pages. [Scripting](scripting.md#using-dwctl)
 explains what all
 commands share: formats, dry runs, waiting and exit codes.
 """

@@ -1,4 +1,4 @@
-# The long tests. docs/development.md#testing describes each of them.
+# The long tests. docs/development.md#testing describes them.
 name: nightly
 
 on:

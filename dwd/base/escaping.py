@@ -1,6 +1,6 @@
 """Escapes user-supplied text for display and for shell commands.
 
-`docs/scripting.md#dwctl-and-diagnosis` lists the escaping function for every other kind of output.
+`docs/scripting.md#escaping-user-text` says how each kind of output is escaped.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Types for declaring console pages and writing their handlers. See docs/console.md for an example."""
+"""Types for declaring console pages and writing their handlers."""
 
 from __future__ import annotations
 
