@@ -40,7 +40,7 @@ from dwd.objects.consistency import read_at_consistency_level
 from dwd.objects.context import Context, object_info
 from dwd.objects.core.checksums import parse_checksum
 from dwd.objects.core.ranges import ByteRange, RangeRequest, resolve
-from dwd.objects.download_pace import PACED_BYTES_MIN
+from dwd.objects.memory_budgets import NARROW_BYTES
 from dwd.objects.moved_blocks import find_moved_block
 from dwd.objects.ports import STEP_SECONDS
 from dwd.objects.read_spans import Span, SpanQueue, read_remote_spans
@@ -226,7 +226,7 @@ class Reader:
         answer, wanted = self._answer, self._range
         if answer.inline is not None or isinstance(answer, RemoteAnswer):
             return self._stream_inline_or_remote()
-        if 0 < wanted.end - wanted.start <= PACED_BYTES_MIN and answer.blocks:
+        if 0 < wanted.end - wanted.start <= NARROW_BYTES and answer.blocks:
             placed = answer.blocks[0]
             if placed.offset <= wanted.start and wanted.end <= placed.end:
                 return self._stream_small_range(placed)
@@ -253,7 +253,7 @@ class Reader:
         return plain if whole else memoryview(plain)[self._range.start : self._range.end]
 
     async def _stream_small_range(self, placed: PlacedBlock) -> AsyncGenerator[list[Buffer]]:
-        """Yields a range within one block that is no larger than the smallest span, so it needs no `SpanQueue`."""
+        """Yields a range within one block that is too small to need reserved memory, and so needs no `SpanQueue`."""
         with Pin(self._context.pins, self._row.bucket, (placed,)):
             yield list(await self._read_plaintext(placed, self._range.start, self._range.end - self._range.start))
 

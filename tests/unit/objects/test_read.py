@@ -49,6 +49,16 @@ async def test_one_block_is_fetched_ahead_when_a_client_reads_slowly(node: Objec
     await chunks.aclose()  # type: ignore[attr-defined]
 
 
+@pytest.mark.parametrize(("length", "downloads"), [(NARROW_BYTES, 0), (NARROW_BYTES + 1, 1)])
+async def test_small_range_takes_no_share_of_the_download_memory(
+    node: ObjectNode, stored: bytes, length: int, downloads: int
+) -> None:
+    reader = await node.service.open(ADMIN, "bkt", "k", wanted=RangeRequest(first=5, last=length + 4), deadline=soon())
+    async with contextlib.aclosing(reader.chunks()) as chunks:
+        assert bytes(await anext(chunks)) == stored[5 : length + 5]
+        assert node.context.budgets.held.downloads == downloads
+
+
 async def test_fetch_ahead_ends_when_the_client_goes_away(node: ObjectNode, stored: bytes) -> None:
     assert stored
     reader = await node.service.open(ADMIN, "bkt", "k", deadline=soon())
