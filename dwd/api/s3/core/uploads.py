@@ -39,7 +39,8 @@ def read_completion(data: bytes) -> Work[tuple[CompletedPart, ...]]:
         raise malformed_xml_error("too many Parts")
     parts: list[CompletedPart] = []
     for start in range(0, len(nodes), _PARTS_A_PIECE):
-        yield
+        if start:
+            yield
         parts += [_parse_part(node) for node in nodes[start : start + _PARTS_A_PIECE]]
     return tuple(parts)
 

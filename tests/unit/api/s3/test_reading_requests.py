@@ -356,6 +356,12 @@ def test_batch_is_read_when_with_or_without_namespace(namespace: bytes) -> None:
     assert [(one.key, one.etag) for one in batch.items] == [("a & b", ""), ("c", "e")]
 
 
+@pytest.mark.parametrize(("count", "pauses"), [(1, False), (1_000, True)])
+def test_completion_pauses_only_when_it_is_long(count: int, pauses: bool) -> None:
+    parts = b"".join(b"<Part><PartNumber>%d</PartNumber><ETag>e</ETag></Part>" % (n + 1) for n in range(count))
+    assert bool(list(read_completion(b"<CompleteMultipartUpload>%b</CompleteMultipartUpload>" % parts))) is pauses
+
+
 def test_completion_is_read_when_well_formed() -> None:
     data = (
         b"<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>&quot;e1&quot;</ETag></Part>"
