@@ -7,6 +7,7 @@ loop, and `run_to_completion` runs it synchronously.
 from __future__ import annotations
 
 from collections.abc import Generator, Iterable
+from itertools import batched
 
 type Work[Result] = Generator[None, None, Result]
 
@@ -24,8 +25,8 @@ def run_to_completion[Result](work: Generator[None, None, Result]) -> Result:
 def collect[Item](made: Iterable[Item], piece: int) -> Work[list[Item]]:
     """Collects the items into a list, yielding after every `piece` items."""
     items: list[Item] = []
-    for item in made:
-        items.append(item)
-        if not len(items) % piece:
+    for batch in batched(made, piece, strict=False):
+        items += batch
+        if len(batch) == piece:
             yield
     return items

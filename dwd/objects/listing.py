@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Sequence
 from functools import partial
+from operator import attrgetter
 
 from dwd.base.ids import stamp_ms
 from dwd.base.limits import LIST_PAGE_MAX
 from dwd.meta.core.shard.queries import ListAnswer, ListObjects, ListUploads
-from dwd.meta.core.shard.rows import PartRow, UploadRow
+from dwd.meta.core.shard.rows import ObjectRow, PartRow, UploadRow
 from dwd.objects.access.actions import Action
 from dwd.objects.at_rest import object_encryption
 from dwd.objects.authorisation import authorize_bucket, load_bucket_access
@@ -51,15 +53,19 @@ async def list_objects(context: Context, caller: Caller, request: ListRequest, *
     if unavailable:
         extent = measure(answer)
         require_listable(unavailable, prefixes=extent.folded, last=extent.last)
-    batch_size = (
-        ROWS_A_PIECE if any(len(row.headers) > LIGHT_BYTES_MAX for row in answer.objects) else LIGHT_ROWS_A_PIECE
-    )
     return ListPage(
-        objects=await collect_yielding((object_info(row, listing_headers(row)) for row in answer.objects), batch_size),
+        objects=await convert_rows(answer.objects, lambda row: object_info(row, listing_headers(row))),
         prefixes=answer.prefixes,
         truncated=answer.truncated,
         next_after=answer.next_after,
     )
+
+
+async def convert_rows[Entry](rows: Sequence[ObjectRow], convert: Callable[[ObjectRow], Entry]) -> tuple[Entry, ...]:
+    """Converts the rows of a listing, and yields to the event loop as often as the size of their headers requires."""
+    longest_bytes = max(map(len, map(attrgetter("headers"), rows)), default=0)
+    piece = ROWS_A_PIECE if longest_bytes > LIGHT_BYTES_MAX else LIGHT_ROWS_A_PIECE
+    return await collect_yielding(map(convert, rows), piece)
 
 
 async def list_uploads(

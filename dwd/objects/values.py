@@ -10,7 +10,7 @@ from dwd.base.frozen import fast_dataclass, frozen
 from dwd.base.header_format import CONTENT_TYPE_DEFAULT
 from dwd.base.policy import Policy
 from dwd.base.versions import UNLOCKED, Lock, Origin, Versioning
-from dwd.base.writers import UNKNOWN, Writer
+from dwd.base.writers import UNKNOWN, Writer, read_writer
 from dwd.objects.access.facts import NO_FACTS, RequestFacts, Said
 from dwd.objects.access.rights import Rights
 from dwd.objects.core.edits import UNEDITED, TagHistory
@@ -202,7 +202,12 @@ class VersionInfo:
     object: ObjectInfo
     marker: bool
     latest: bool
-    writer: Writer = field(default=UNKNOWN, compare=False)
+    stored_headers: bytes = field(default=b"", compare=False, repr=False)
+
+    @property
+    def writer(self) -> Writer:
+        """Who wrote the version. It is decoded on demand, because S3 does not list it."""
+        return read_writer(self.stored_headers)
 
 
 @frozen

@@ -9,7 +9,7 @@ from functools import partial
 from dwd.base.errors import Conflict, InvalidArgument, PermissionDenied, Unavailable
 from dwd.base.limits import LIST_PAGE_MAX
 from dwd.base.versions import Lock
-from dwd.base.writers import add_writer, read_writer
+from dwd.base.writers import add_writer
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.commands import DeleteVersion, DescribeObject, LockVersion
 from dwd.meta.core.shard.queries import HeadObject, ListVersions, VersionsAnswer
@@ -36,10 +36,11 @@ from dwd.objects.consistency import (
     skipped_prefix,
     sync_strong_key,
 )
-from dwd.objects.context import Context, collect_yielding, listing_headers, object_info, propose, require_object
+from dwd.objects.context import Context, listing_headers, object_info, propose, require_object
 from dwd.objects.core.edits import record_edit, record_lock_edit
 from dwd.objects.core.headers import decode_headers, encode_headers
 from dwd.objects.core.names import version_name
+from dwd.objects.listing import convert_rows
 from dwd.objects.restores_port import NOT_HERE_YET, OBJECT_LOST
 from dwd.objects.values import Caller, Deletion, ObjectHeaders, ObjectInfo, VersionInfo, VersionPage, VersionRequest
 from dwd.objects.version_ids import resolve_requested_version
@@ -76,22 +77,18 @@ async def list_versions(context: Context, caller: Caller, request: VersionReques
     if unavailable:
         extent = measure(answer)
         require_listable(unavailable, prefixes=extent.folded, last=extent.last)
-    infos = (
-        VersionInfo(
-            object=object_info(row, listing_headers(row)),
-            marker=row.marker,
-            latest=row.latest,
-            writer=read_writer(row.headers),
-        )
-        for row in answer.versions
-    )
     return VersionPage(
-        versions=await collect_yielding(infos),
+        versions=await convert_rows(answer.versions, _describe_version),
         prefixes=answer.prefixes,
         truncated=answer.truncated,
         next_key=answer.next_key if answer.truncated else "",
         next_version=version_name(answer.next_version) if answer.truncated else "",
     )
+
+
+def _describe_version(row: ObjectRow) -> VersionInfo:
+    info = object_info(row, listing_headers(row))
+    return VersionInfo(object=info, marker=row.marker, latest=row.latest, stored_headers=row.headers)
 
 
 async def delete_version(

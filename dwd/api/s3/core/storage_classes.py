@@ -10,6 +10,7 @@ Source: AWS PutObject, HeadObject (x-amz-restore), RestoreObject.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import lru_cache
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.numbers import parse_number
@@ -43,6 +44,7 @@ def storage_class_headers(given: ObjectHeaders) -> dict[str, str]:
     return {HEADER: given.storage_class, "x-amz-restore": f'ongoing-request="false", expiry-date="{expiry}"'}
 
 
+@lru_cache(maxsize=64)
 def render_storage_class(storage_class: str) -> str:
     return element("StorageClass", storage_class or STANDARD)
 

@@ -17,7 +17,7 @@ from dwd.base.versions import Versioning
 from dwd.base.work import Work
 from dwd.objects.s3protocol.dates import iso_date
 from dwd.objects.s3protocol.xml_read import children, find_child_text, malformed_xml_error, parse_document
-from dwd.objects.s3protocol.xml_write import collect_rows, document, element
+from dwd.objects.s3protocol.xml_write import collect_rows, document, element, escape
 from dwd.objects.values import VersionInfo, VersionPage, VersionRequest
 
 _STATUS = {Versioning.ENABLED: "Enabled", Versioning.SUSPENDED: "Suspended"}
@@ -133,10 +133,13 @@ def versions_document(
             f"<NextKeyMarker>{escape_name(page.next_key)}</NextKeyMarker>",
             element("NextVersionIdMarker", page.next_version),
         ]
-    owner_xml, extra = render_owner(user), metadata or {}
+    owner_xml = render_owner(user)
     content += yield from collect_rows(
         _render_version(
-            entry, escape_name, owner_xml + extra.get((entry.object.key, entry.object.version), ""), restores=restores
+            entry,
+            escape_name,
+            owner_xml + metadata.get((entry.object.key, entry.object.version), "") if metadata else owner_xml,
+            restores=restores,
         )
         for entry in page.versions
     )
@@ -147,7 +150,7 @@ def versions_document(
 def _render_version(entry: VersionInfo, escape_name: Callable[[str], str], extra_xml: str, *, restores: bool) -> str:
     info = entry.object
     shared = (
-        f"<Key>{escape_name(info.key)}</Key>{element('VersionId', info.version or 'null')}"
+        f"<Key>{escape_name(info.key)}</Key><VersionId>{escape(info.version or 'null')}</VersionId>"
         f"<IsLatest>{'true' if entry.latest else 'false'}</IsLatest>"
         f"<LastModified>{iso_date(info.modified_unix_ms)}</LastModified>"
     )

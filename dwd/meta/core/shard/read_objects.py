@@ -351,13 +351,12 @@ def list_versions(reader: Reader, query: ListVersions) -> VersionsAnswer:
         for row in reader.rows(statement, (query.bucket, seek, end)):
             if row[_FROM_OBJECTS] and row[1] == key:
                 continue
-            rolled = common_prefix(row[1], prefix, delimiter)
-            if page.is_full():
+            if page.is_full:
                 return page.answer(truncated=True)
-            if rolled is not None:
+            is_latest, key = row[1] != key, row[1]
+            if is_latest and (rolled := common_prefix(key, prefix, delimiter)) is not None:
                 break
-            page.add(row, latest=row[1] != key)
-            key = row[1]
+            page.add(row, latest=is_latest)
         if rolled is None:
             return page.answer(truncated=False)
         page.add_prefix(rolled)
@@ -415,29 +414,31 @@ class _Page:
     """Collects a page of versions, and tracks where the next page starts."""
 
     def __init__(self, limit: int) -> None:
-        self._limit = limit
+        self.is_full = False
+        self._entries_left, self._bytes_left = limit, PAGE_BYTES_MAX
         self._versions: list[ObjectRow] = []
         self._prefixes: list[str] = []
         self._next = ("", 0)
-        self._size = 0
-
-    def is_full(self) -> bool:
-        return len(self._versions) + len(self._prefixes) >= self._limit or self._size > PAGE_BYTES_MAX
 
     def add(self, row: Row, *, latest: bool) -> bool:
         """Adds a version, or returns False if the page is full."""
-        if self.is_full():
+        if self.is_full:
             return False
         entry = objects.decode_version_row(row, latest=latest)
         self._versions.append(entry)
         self._next = (entry.key, entry.modified)  # not "null": another version may have that ID by then
-        self._size += objects.listing_entry_size(row)
+        self._count_entry(objects.listing_entry_size(row))
         return True
 
     def add_prefix(self, prefix: bytes) -> None:
         self._prefixes.append(prefix.decode())
         self._next = (prefix.decode(), 0)
-        self._size += len(prefix)
+        self._count_entry(len(prefix))
+
+    def _count_entry(self, size: int) -> None:
+        self._entries_left -= 1
+        self._bytes_left -= size
+        self.is_full = not self._entries_left or self._bytes_left < 0
 
     def answer(self, *, truncated: bool) -> VersionsAnswer:
         """Builds the query's answer from the versions and prefixes collected so far."""
