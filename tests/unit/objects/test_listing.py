@@ -12,8 +12,10 @@ from dwd.api.s3.core.versions import read_versions_query, versions_document
 from dwd.base.ids import LogIndex, Stamp
 from dwd.base.versions import Versioning
 from dwd.base.work import run_to_completion
+from dwd.base.writers import UNKNOWN
 from dwd.meta.core.shard.queries import ListAnswer, UploadsAnswer, VersionsAnswer
 from dwd.meta.core.shard.rows import ObjectRow, UploadRow
+from dwd.objects.attribution import identify_writer
 from dwd.objects.bodies import GivenBody
 from dwd.objects.core.headers import encode_headers
 from dwd.objects.values import ListRequest, ObjectHeaders, VersionRequest
@@ -86,3 +88,9 @@ async def test_listed_version_takes_few_calls_from_row_to_xml(node: ObjectNode) 
     of_one = min([await count_calls(1) for _ in range(3)])
     of_all = min([await count_calls(VERSIONS + 1) for _ in range(3)])
     assert (of_all - of_one) // VERSIONS <= CALLS_PER_VERSION_MAX
+
+
+async def test_listed_version_names_its_writer(node: ObjectNode) -> None:
+    await node.service.put(ADMIN, "bkt", "k", GivenBody(b"x"), headers=ObjectHeaders(), deadline=soon())
+    (version,) = (await node.service.list_versions(ADMIN, VersionRequest(bucket="bkt"), deadline=soon())).versions
+    assert version.writer == identify_writer(ADMIN) != UNKNOWN
