@@ -14,6 +14,7 @@ from dwd.base.errors import Unavailable
 from dwd.base.settings.keys import split_key
 from dwd.meta.core.control.commands import SetBucketAtRest, SetBucketDocument
 from dwd.meta.core.control.rows import SettingRow
+from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import ShardCommand, UnsealBucket
 from dwd.meta.deletion import Steps
 
@@ -26,7 +27,7 @@ class FollowingSteps(Steps, Protocol):
 
 async def apply_settings_change(
     steps: FollowingSteps, command: SetBucketAtRest | SetBucketDocument, *, tell: bool = True, deadline: float
-) -> None:
+) -> Receipt:
     """Applies a settings change. With `tell`, the shards then reject writes based on the old settings.
 
     Raises the command's errors, or Conflict meta.bucket_stale on a concurrent change.
@@ -39,6 +40,7 @@ async def apply_settings_change(
         await send_to_shards(
             steps, name, UnsealBucket(bucket=name, bucket_epoch=changed.bucket_epoch), deadline=deadline
         )
+    return changed
 
 
 async def send_to_shards(steps: FollowingSteps, bucket: str, command: ShardCommand, *, deadline: float) -> None:

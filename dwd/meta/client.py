@@ -33,7 +33,7 @@ from dwd.meta.core.control.commands import (
     SetBucketDocument,
 )
 from dwd.meta.core.control.events.commands import RecordEvent
-from dwd.meta.core.control.queries import GetBucket
+from dwd.meta.core.control.queries import GetBucket, GetBucketDocuments
 from dwd.meta.core.control.rows import AtRest, shard_key
 from dwd.meta.core.fencing import Fence
 from dwd.meta.core.idempotency import Once
@@ -218,7 +218,8 @@ class MetaClient:
     async def refresh_view(self, *, deadline: float) -> None:
         """Waits until `view` has every acknowledged change.
 
-        `read` does not ensure that, because a lagging node forwards the query to another node.
+        `read` does not ensure that, because a lagging node forwards the query to another node. Raises Unavailable, and
+        does so early if this node cannot apply changes. After a commit, use `Freshness.refresh_or_expire` instead.
         """
         await self._freshness.refresh(deadline)
 
@@ -301,7 +302,8 @@ class MetaClient:
         )
         if notifies:
             with suppress(DwError):  # the bucket is gone all the same, and the worker objects.outbox ends its rules
-                await self._send_notification_rules(name, deadline)
+                await self.refresh_view(deadline=deadline)
+                await self._send_notification_rules(name, self.view.log_index(), deadline)
 
     async def set_bucket_at_rest(self, name: str, at_rest: AtRest, *, epoch: int = 0, deadline: float) -> None:
         """Sets how the bucket stores new objects, and waits until its shards know. Raises NotFound or Conflict."""
@@ -326,16 +328,20 @@ class MetaClient:
         command = SetBucketDocument(
             bucket=name, kind=kind, document=document, fenced=fenced, replaces=replaces, history=history
         )
-        await bucket_settings.apply_settings_change(self, command, tell=fenced, deadline=deadline)
+        changed = await bucket_settings.apply_settings_change(self, command, tell=fenced, deadline=deadline)
         if kind == NOTIFICATION:
-            await self._send_notification_rules(name, deadline)
+            await self._send_notification_rules(name, changed.index, deadline)
 
-    async def _send_notification_rules(self, bucket: str, deadline: float) -> None:
-        """Gives the bucket's shards the notification rules that the control group has now."""
-        await self.refresh_view(deadline=deadline)
-        revision = self.view.log_index()
-        row, stored = self.view.bucket(bucket), self.view.document(bucket, NOTIFICATION)
-        owner, rules = (row.owner, stored.document) if row and stored else ("", b"")
+    async def read_documents(self, bucket: str, *, deadline: float) -> dict[str, bytes]:
+        """Reads a bucket's configuration documents by kind, linearizably."""
+        answer = await self.read(GetBucketDocuments(bucket=bucket), deadline=deadline)
+        return {row.kind: row.document for row in answer.documents}
+
+    async def _send_notification_rules(self, bucket: str, revision: int, deadline: float) -> None:
+        """Gives the bucket's shards the rules that the control group has now. It has already applied `revision`."""
+        row = (await self.read(GetBucket(name=bucket), deadline=deadline)).bucket
+        stored = (await self.read_documents(bucket, deadline=deadline)).get(NOTIFICATION)
+        owner, rules = (row.owner, stored) if row and stored else ("", b"")
         command = SetSubscription(bucket=bucket, revision=revision, owner=owner, rules=rules)
         await bucket_settings.send_to_shards(self, bucket, command, deadline=deadline)
 

@@ -130,15 +130,29 @@ class Freshness:
         self.require()
 
     async def refresh(self, deadline: float) -> None:
-        """Waits until the replica has applied everything committed so far. Raises Unavailable meta.control_stale."""
-        began = self._clock.monotonic()
-        while True:
+        """Waits until the replica has applied everything committed so far. Raises Unavailable meta.control_stale.
+
+        A replica that cannot write, as with a full disk, gets WAIT_SECONDS instead of the time until `deadline`.
+        """
+        began, seconds = self._clock.monotonic(), WAIT_SECONDS
+        while not await self._confirm_freshness(min(seconds, deadline - self._clock.monotonic())):
             now = self._clock.monotonic()
-            # Each attempt may take longer, or a copy that is always some seconds behind would never pass.
-            if await self._confirm_freshness(min(ANSWER_SECONDS + now - began, deadline - now)):
-                return
-            if self._clock.monotonic() + AGAIN_SECONDS >= deadline:
+            if now + AGAIN_SECONDS >= deadline or (now + AGAIN_SECONDS - began >= WAIT_SECONDS and self._is_hindered()):
                 raise Unavailable("meta.control_stale", self._reason(), hint=HINT)
+            await asyncio.sleep(AGAIN_SECONDS)
+            # Each attempt may take longer, or a copy that is always some seconds behind would never pass.
+            seconds = ANSWER_SECONDS + now - began
+
+    async def refresh_or_expire(self) -> None:
+        """Waits until the replica has applied everything committed so far, or can no longer be trusted without that.
+
+        Call it between a commit and its acknowledgment. It cannot fail, and afterward no process of this node serves a
+        client from the older state: every confirmation that began before the call has expired by then.
+        """
+        expiry = self._clock.monotonic() + FRESHNESS_SECONDS
+        while (seconds := expiry - self._clock.monotonic()) >= 0:
+            if await self._confirm_freshness(seconds):
+                return
             await asyncio.sleep(AGAIN_SECONDS)
 
     def age_seconds(self) -> float | None:
@@ -160,6 +174,12 @@ class Freshness:
     def _has_usable_leader(self) -> bool:
         status = self._host.status(CONTROL_GROUP)
         return bool(status.leader_node) and not status.hindered
+
+    def _is_hindered(self) -> bool:
+        try:
+            return bool(self._host.status(CONTROL_GROUP).hindered)
+        except NotFound:
+            return False
 
     async def _confirm_freshness(self, seconds: float) -> bool:
         began = self._clock.monotonic(), self._clock.unix_ms()

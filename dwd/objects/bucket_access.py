@@ -106,7 +106,7 @@ async def edit_policy(context: Context, caller: Caller, bucket: str, edit: Polic
 
 
 async def _restore_block(context: Context, caller: Caller, bucket: str, *, always: bool, deadline: float) -> None:
-    documents = context.rules.documents(bucket)
+    documents = await context.meta.read_documents(bucket, deadline=deadline)
     restored = restore_policy_block(documents, always=always)
     await _replace_block(context, caller, bucket, documents, restored, deadline=deadline)
 

@@ -7,11 +7,9 @@ import re
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import replace
 
-from dwd.base.errors import Corrupt, InvalidArgument, Unavailable
+from dwd.base.errors import Corrupt, InvalidArgument
 from dwd.base.frozen import frozen
-from dwd.meta.core.control.queries import ListBuckets
 from dwd.meta.core.control.rows import BucketRow
-from dwd.meta.router import LOCAL_SECONDS
 from dwd.objects.access.actions import Action
 from dwd.objects.access.context import Context as Variables
 from dwd.objects.access.decide import BucketRules, Reason, decide_access, decide_cluster_access
@@ -56,12 +54,10 @@ async def list_visible_buckets(
     explicit_allow = caller.rights and caller.rights.attached.find_allow(
         request.action, request.principal, "", request.context
     )
-    ask_until = await _refresh_view(context, deadline)
+    await context.meta.refresh_view(deadline=deadline)
     view, sees_all = context.meta.view, decision.allowed and (caller.admin or explicit_allow)
     starts = {""} if sees_all or caller.admin else _list_granted_starts(caller, request.context)
-    pages = _BucketPages(
-        context=context, after=after, prefix=prefix, size=min(limit or PAGE, PAGE), ask_until=ask_until
-    )
+    pages = _BucketPages(context=context, after=after, prefix=prefix, size=min(limit or PAGE, PAGE))
     visible = []
     async for row in pages.iter_rows() if "" in starts else _iter_candidates(pages, caller, starts):
         is_own = decision.allowed and _is_owner(context, caller, row)
@@ -93,15 +89,6 @@ async def list_own_buckets(context: Context, caller: Caller, *, deadline: float)
     ]
 
 
-async def _refresh_view(context: Context, deadline: float) -> float | None:
-    """Returns None once the view is current. Returns `deadline` if it lags, so that another node must be asked."""
-    try:
-        await context.meta.refresh_view(deadline=min(deadline, context.clock.monotonic() + LOCAL_SECONDS))
-    except Unavailable:
-        return deadline
-    return None
-
-
 def _is_owner(context: Context, caller: Caller, row: BucketRow) -> bool:
     """Returns whether the caller owns the bucket and has an owner's rights to it."""
     return row.owner == caller.user and (
@@ -119,8 +106,6 @@ class _BucketPages:
     after: str
     prefix: str
     size: int
-    ask_until: float | None
-    """The deadline for querying the control group, or None to read the view."""
 
     @property
     def start(self) -> str:
@@ -131,11 +116,7 @@ class _BucketPages:
     async def iter_rows(self, owner: str = "") -> AsyncIterator[BucketRow]:
         after, more, size = self.start, True, self.size
         while more:
-            if self.ask_until is None:
-                answer = self.context.meta.view.read_bucket_page(owner, after=after, limit=size)
-            else:
-                query = ListBuckets(owner=owner, after=after, limit=size)
-                answer = await self.context.meta.read(query, deadline=self.ask_until)
+            answer = self.context.meta.view.read_bucket_page(owner, after=after, limit=size)
             for count, row in enumerate(answer.buckets, 1):
                 after = row.name
                 if row.name.startswith(self.prefix):

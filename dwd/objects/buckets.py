@@ -7,7 +7,7 @@ restrictive than requested, never less.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from contextvars import ContextVar
 from dataclasses import replace
@@ -48,7 +48,7 @@ from dwd.objects.authorisation import (
 from dwd.objects.context import Context, bucket_info, bucket_row, read_current_bucket
 from dwd.objects.core.encryption_options import ENCRYPTION_OPTIONS, EncryptionOptions, encode_options
 from dwd.objects.core.names import NEW_BUCKET_NAME
-from dwd.objects.documents import read_document, store_document
+from dwd.objects.documents import commit_document, read_document
 from dwd.objects.encryption import NOT_ENCRYPTED, Encryption, EncryptionMode
 from dwd.objects.grantees import is_ignored_acl, resolve_requested_acl
 from dwd.objects.new_objects import grants_to_others
@@ -71,6 +71,7 @@ async def create_bucket(
     ownership: Ownership | None = None,
     acl: AclSpec | None = None,
     then: Sequence[Action] = (),
+    documents: Mapping[str, bytes] = frozendict(),
     deadline: float,
 ) -> BucketInfo:
     """Creates a bucket, if the caller may also perform the follow-up actions in `then` on it.
@@ -90,7 +91,7 @@ async def create_bucket(
     _authorize_initial_settings(caller, bucket, rules, ownership, acl, then)
     await context.gate.await_open(deadline=deadline)
     NEW_BUCKET_NAME.check(bucket)
-    documents = await build_access_documents(context, owner, ownership, acl, deadline=deadline)
+    access_documents = await build_access_documents(context, owner, ownership, acl, deadline=deadline)
     topology, policy = context.meta.view.topology(), _resolve_profile(context, policy)
     at_rest = build_at_rest(
         DEFAULT_COMPRESSION.effective_value(topology) if compression is None else compression,
@@ -108,10 +109,9 @@ async def create_bucket(
         without_grant=is_owner_granted(owner, {}) and not rules.is_owner_granted,
     )
     if rules.is_owner_granted and (grant := build_grant_document(owner, granted=True)):
-        documents[OWNER_GRANT] = grant
+        access_documents[OWNER_GRANT] = grant
     receipt = await _propose_bucket(context, caller, command, deadline)
-    for kind, document in documents.items():
-        await store_document(context, bucket, kind, document, deadline=deadline)
+    await _store_first_documents(context, caller, bucket, access_documents, documents, deadline=deadline)
     return BucketInfo(
         name=bucket,
         owner=owner,
@@ -120,6 +120,24 @@ async def create_bucket(
         compression=at_rest.compression,
         encryption=encryption_of(at_rest),
     )
+
+
+async def _store_first_documents(
+    context: Context,
+    caller: Caller,
+    bucket: str,
+    access_documents: Mapping[str, bytes],
+    documents: Mapping[str, bytes],
+    *,
+    deadline: float,
+) -> None:
+    """Stores a new bucket's documents. Only `documents` enter its history, so an undo leaves its access as created."""
+    for kind, document in access_documents.items():
+        await commit_document(context, bucket, kind, document, deadline=deadline)
+    for kind, document in documents.items():
+        await commit_document(context, bucket, kind, document, writer=identify_writer(caller), deadline=deadline)
+    if access_documents or documents:
+        await context.meta.freshness.refresh_or_expire()
 
 
 def _resolve_profile(context: Context, policy: Policy) -> Policy:
@@ -238,7 +256,8 @@ async def set_bucket_at_rest(
     if options is not None:
         document = encode_options(options)
         if document != await read_document(context, row.name, ENCRYPTION_OPTIONS, deadline=deadline):
-            await store_document(context, row.name, ENCRYPTION_OPTIONS, document, writer=writer, deadline=deadline)
+            await commit_document(context, row.name, ENCRYPTION_OPTIONS, document, writer=writer, deadline=deadline)
+    await context.meta.freshness.refresh_or_expire()
     return bucket_info(await read_current_bucket(context, row.name, deadline=deadline))
 
 

@@ -6,7 +6,7 @@ which is the Raft group for cluster-wide state.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager, suppress
 from hashlib import sha256
 
@@ -87,8 +87,7 @@ async def get_document(context: Context, caller: Caller, bucket: str, kind: str,
 
 async def read_document(context: Context, bucket: str, kind: str, *, deadline: float) -> bytes:
     """Reads the document from the control group, without an access check."""
-    answer = await context.meta.read(GetBucketDocuments(bucket=bucket), deadline=deadline)
-    return next((row.document for row in answer.documents if row.kind == kind), b"")
+    return (await context.meta.read_documents(bucket, deadline=deadline)).get(kind, b"")
 
 
 async def read_document_time(context: Context, bucket: str, kind: str, *, deadline: float) -> int:
@@ -131,7 +130,25 @@ async def store_document(
     writer: Writer = UNKNOWN,
     deadline: float,
 ) -> None:
-    """Stores the document without an access check, and waits until this node's replica of the control group has it.
+    """Like `commit_document`, and then waits until this node no longer serves clients by the former document."""
+    await commit_document(
+        context, bucket, kind, document, replaces=replaces, seen=seen, writer=writer, deadline=deadline
+    )
+    await context.meta.freshness.refresh_or_expire()
+
+
+async def commit_document(
+    context: Context,
+    bucket: str,
+    kind: str,
+    document: bytes,
+    *,
+    replaces: bytes | None = None,
+    seen: str = ANYTHING,
+    writer: Writer = UNKNOWN,
+    deadline: float,
+) -> None:
+    """Stores the document without an access check. It succeeds even if this node's view of the control group lags.
 
     Raises Conflict meta.document_changed if another document is stored than `replaces` or `seen` states.
     """
@@ -140,13 +157,12 @@ async def store_document(
         raise strong_unsupported_error(bucket, setting)
     must_read_previous = replaces is None and (has_current_request() or writer != UNKNOWN or seen != ANYTHING)
     while True:  # until the deadline; the record must name the document that this change has really replaced
-        if must_read_previous or writer != UNKNOWN:
-            await context.meta.refresh_view(deadline=deadline)
+        stored = await context.meta.read_documents(bucket, deadline=deadline)
         if must_read_previous:
-            replaces = cached_document(context, bucket, kind)
+            replaces = stored.get(kind, b"")
             if replaces != document:
                 require_seen(replaces, seen, f"the {kind} of bucket {bucket}")
-        history = _build_history(context, bucket, kind, replaces, document, writer)
+        history = _build_history(context, stored, kind, replaces, document, writer)
         try:
             async with _guard_and_audit(bucket, kind, replaces, document):
                 await context.meta.set_bucket_document(
@@ -160,7 +176,6 @@ async def store_document(
                 raise
     if replaces is not None and writer != UNKNOWN and history is None:
         await record_setting_change(context, bucket, kind, replaces, document, writer, deadline=deadline)
-    await context.meta.refresh_view(deadline=deadline)
 
 
 @asynccontextmanager
@@ -177,13 +192,13 @@ async def _guard_and_audit(bucket: str, kind: str, before: bytes | None, after: 
 
 
 def _build_history(
-    context: Context, bucket: str, kind: str, before: bytes | None, after: bytes, writer: Writer
+    context: Context, stored: Mapping[str, bytes], kind: str, before: bytes | None, after: bytes, writer: Writer
 ) -> HistoryUpdate | None:
     """Returns the history for the command that replaces `before`, or None if that command cannot carry one."""
     is_supported = context.meta.version(CONTROL_GROUP) >= gates.COMBINED_BUCKET_COMMANDS
-    if is_supported and before is not None and before == cached_document(context, bucket, kind):
+    if is_supported and before is not None and before == stored.get(kind, b""):
         with suppress(Corrupt):  # a damaged history must not keep a policy from being changed
-            return build_history_update(context, bucket, kind, before, after, writer)
+            return build_history_update(context, stored, kind, before, after, writer)
     return None
 
 

@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Callable, Sequence
+from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from typing import Protocol
 
 from dwd.base.policy import Policy
@@ -101,11 +101,13 @@ class Objects(Uploads, Protocol):
         ownership: Ownership | None = None,
         acl: AclSpec | None = None,
         then: Sequence[Action] = (),
+        documents: Mapping[str, bytes] = frozendict(),
         deadline: float,
     ) -> BucketInfo:
         """Creates a bucket. The caller also needs permission for each action in `then` on the new bucket.
 
-        `compression` and `encryption` default to the cluster's settings. Raises InvalidArgument, and AlreadyExists
+        `compression` and `encryption` default to the cluster's settings. The bucket gets `documents` in their order,
+        and `then` must include the actions that store them. Raises InvalidArgument, and AlreadyExists
         objects.bucket_owned_by_you or objects.bucket_exists.
         """
         ...

@@ -70,13 +70,13 @@ class _History:
 
 
 def build_history_update(
-    context: Context, bucket: str, kind: str, before: bytes, after: bytes, writer: Writer
+    context: Context, documents: Mapping[str, bytes], kind: str, before: bytes, after: bytes, writer: Writer
 ) -> HistoryUpdate | None:
-    """Adds a change to the history that this node has. Returns None if the writer is unknown. Raises Corrupt."""
+    """Adds a change to the history among a bucket's documents. Returns None for an unknown writer. Raises Corrupt."""
     if not writer.user or before == after:
         return None
-    meta, now_ms, packed = context.meta, context.clock.unix_ms(), zlib.compress(before)
-    federation = meta.view.federation()
+    now_ms, packed = context.clock.unix_ms(), zlib.compress(before)
+    federation = context.meta.view.federation()
     name = f"{PREFIX}{federation.own.number if federation else 0}"
     change = SettingChange(
         kind=kind,
@@ -87,7 +87,7 @@ def build_history_update(
         packed=packed if len(packed) <= VALUE_BYTES_MAX and kind != NOTIFICATION else b"",
         digest=hash_setting(after),
     )
-    old = meta.view.documents(bucket).get(name, b"")
+    old = documents.get(name, b"")
     new = zlib.compress(to_json(_History(changes=trim_history([*_decode(old), change]))), zlib.Z_BEST_SPEED)
     return HistoryUpdate(kind=name, document=new, replaces=old)
 
@@ -98,8 +98,8 @@ async def record_setting_change(
     """Adds a committed change to this region's history, unless its writer is unknown."""
 
     async def append() -> None:
-        await context.meta.refresh_view(deadline=deadline)
-        if update := build_history_update(context, bucket, kind, before, after, writer):
+        documents = await context.meta.read_documents(bucket, deadline=deadline)
+        if update := build_history_update(context, documents, kind, before, after, writer):
             await context.meta.set_bucket_document(
                 bucket, update.kind, update.document, fenced=False, replaces=update.replaces, deadline=deadline
             )

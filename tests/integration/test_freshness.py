@@ -28,9 +28,11 @@ def three(tmp_path: Path) -> Iterator[Faulty]:
 
 
 def answer(s3: Any) -> str:
-    """The error code, "" when it was served."""
+    """Returns the error code of a request that needs no current view, or "" if its key was accepted."""
     try:
-        s3.list_buckets()
+        s3.get_bucket_location(Bucket="missing")
+    except s3.exceptions.NoSuchBucket:
+        pass
     except ClientError as error:
         return str(error.response["Error"]["Code"])
     except BotoCoreError as error:
@@ -102,3 +104,26 @@ def test_deleted_key_is_refused_within_the_limit_when_the_disk_is_full_or_the_pr
     until("the pause is longer than the limit", lambda: clock.monotonic() - paused > FRESHNESS_SECONDS)
     three.act("resume", ill)
     assert answer(s3) in {"ServiceUnavailable", "InvalidAccessKeyId"}
+
+
+@pytest.mark.campaign
+def test_bucket_is_created_whole_through_a_node_whose_disk_fills_up(three: Faulty) -> None:
+    three.dwctl("user", "create", "joe").good()
+    key = three.dwctl("key", "create", "joe").good().json
+    leader = three.leader("control")
+    ill = next(name for name in three.names if name != leader)
+    s3 = three.s3(ill, key)
+    until("the key works there", lambda: answer(s3) == "")
+    three.obey(full=[three.node(ill)["id"]])
+    tags = [{"Key": f"{number:0100}", "Value": "v" * 250} for number in range(50)]
+    names = (f"locked{number}" for number in count())
+
+    def create_bucket() -> str:
+        s3.create_bucket(
+            Bucket=(name := next(names)), ObjectLockEnabledForBucket=True, CreateBucketConfiguration={"Tags": tags}
+        )
+        return name if says_full(three.log(ill)) else ""
+
+    name = until("the disk is full", create_bucket)
+    assert three.s3(leader, key).get_object_lock_configuration(Bucket=name)["ObjectLockConfiguration"]
+    assert three.s3(leader, key).get_bucket_tagging(Bucket=name)["TagSet"] == tags

@@ -7,7 +7,7 @@ atomic. Times come from the clock given. Its buckets keep no versions: who tests
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import pairwise
 from typing import Any
@@ -124,6 +124,7 @@ class MemoryObjects:
         ownership: Ownership | None = None,
         acl: AclSpec | None = None,
         then: object = (),
+        documents: Mapping[str, bytes] = frozendict(),
         deadline: float,
     ) -> BucketInfo:
         found = self._buckets.get(bucket)
@@ -140,6 +141,7 @@ class MemoryObjects:
             encryption=encryption or NOT_ENCRYPTED,
         )
         self._buckets[bucket] = StoredBucket(info=info)
+        self._buckets[bucket].documents.update(documents)
         return info
 
     async def set_bucket_at_rest(

@@ -45,14 +45,20 @@ class ObjectNode:
 
 @asynccontextmanager
 async def object_node(
-    root: Path, *, cluster: ClusterId = CLUSTER, authority: bytes = b"", shards: int = 1, version: int = NEWEST
+    root: Path,
+    *,
+    cluster: ClusterId = CLUSTER,
+    authority: bytes = b"",
+    shards: int = 1,
+    version: int = NEWEST,
+    count: int = 1,
 ) -> AsyncIterator[ObjectNode]:
-    """One node that leads everything; its groups have the newest version, as those of a running cluster soon do."""
+    """The first of `count` nodes. Its groups have the newest version, as those of a running cluster soon do."""
     failures: list[BaseException] = []
     shelf, ring = FakeBlockStore(), new_keyring()
     with ThreadPoolExecutor(1) as hashing:
         async with (
-            running(root, 1, cluster=cluster, authority_certificate=authority, shards=shards) as nodes,
+            running(root, count, cluster=cluster, authority_certificate=authority, shards=shards) as nodes,
             Tasks("objects", lambda _name, error: failures.append(error)) as tasks,
         ):
             meta = nodes[NodeId(1)].client

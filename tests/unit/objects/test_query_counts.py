@@ -5,7 +5,6 @@ from __future__ import annotations
 from contextlib import contextmanager
 from unittest.mock import patch
 
-from dwd.base.errors import Unavailable
 from dwd.base.writers import Writer
 from dwd.objects.bodies import GivenBody
 from dwd.objects.documents import store_document
@@ -26,7 +25,7 @@ def test_requests_make_no_needless_query(tmp_path):
     async def story(store):
         objects, soon = store.objects, store.site.soon
         keep_deleted_buckets(store.site.context)
-        with expect_queries(store):
+        with expect_queries(store, "GetBucketDocuments"):
             await store_document(store.site.context, BUCKET, "cors", b"new", writer=Writer("ann"), deadline=soon())
             assert await objects.list_bucket_page(USER, limit=10_000, deadline=soon())
         with expect_queries(store, "GetUpload", "ListParts"):
@@ -38,15 +37,5 @@ def test_requests_make_no_needless_query(tmp_path):
         with expect_queries(store, "GetBucket", "GetUsage", "GetBucket", "GetTrashTotals"):
             await objects.delete_bucket(USER, BUCKET, deadline=soon())
         assert not await objects.list_bucket_page(USER, limit=10_000, deadline=soon())
-
-    run_story(tmp_path, story)
-
-
-def test_buckets_are_listed_by_a_query_when_the_view_stays_stale(tmp_path):
-    async def story(store):
-        stale = Unavailable("meta.control_stale", "the disk is full")
-        with patch.object(store.meta, "refresh_view", side_effect=stale), expect_queries(store, "ListBuckets"):
-            listed = await store.objects.list_bucket_page(USER, limit=10, deadline=store.site.soon())
-        assert [bucket.name for bucket in listed] == [BUCKET]
 
     run_story(tmp_path, story)

@@ -15,7 +15,7 @@ from dwd.api.s3.operations.bucket_documents import TAGGING, TAGGING_BYTES_MAX
 from dwd.base.errors import AlreadyExists, InvalidArgument
 from dwd.base.versions import Versioning
 from dwd.base.work import Work
-from dwd.meta.core.control.documents import OBJECT_LOCK
+from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, VERSIONING
 from dwd.objects.access.acl import AclSpec, Canned
 from dwd.objects.access.actions import Action
 from dwd.objects.access.decide import decide_cluster_access
@@ -72,11 +72,19 @@ async def handle_put(exchange: Exchange) -> Reply:
     ownership, acl = read_ownership_header(exchange.head.headers), read_acl_headers(exchange.head.headers)
     locks = exchange.head.headers.get("x-amz-bucket-object-lock-enabled", "").lower() == "true"
     extra_actions = (*(_LOCKING if locks else ()), *((Action.PUT_BUCKET_TAGGING,) if tags else ()))
+    documents = {VERSIONING: ENABLED, OBJECT_LOCK: encode_rule(LockRule())} if locks else {}
+    documents |= {TAGGING: tags} if tags else {}
     facts = replace(exchange.caller.facts, location=location, bucket_tags=decode_tags(tags))
     caller = replace(exchange.caller, facts=facts)
     try:
         await exchange.objects.create_bucket(
-            caller, bucket, ownership=ownership, acl=acl, then=extra_actions, deadline=exchange.deadline()
+            caller,
+            bucket,
+            ownership=ownership,
+            acl=acl,
+            then=extra_actions,
+            documents=documents,
+            deadline=exchange.deadline(),
         )
     except AlreadyExists as error:
         # MinIO's buckets belong to all who may create them.
@@ -89,10 +97,10 @@ async def handle_put(exchange: Exchange) -> Reply:
             raise
         if ownership is not None:
             await exchange.access.set_ownership(exchange.caller, bucket, ownership, deadline=exchange.deadline())
-    if locks:
-        await _enable_object_lock(exchange)
-    if tags:
-        await exchange.store_document(TAGGING, tags)
+        if locks:
+            await _enable_object_lock(exchange)
+        if tags:
+            await exchange.store_document(TAGGING, tags)
     return Reply(headers={"Location": f"/{bucket}"})
 
 

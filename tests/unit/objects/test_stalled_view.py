@@ -1,0 +1,147 @@
+"""Requests to a node whose replica of the control group cannot apply entries, as with a full disk.
+
+A request succeeds through another node, or is refused before its deadline and changes nothing.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from dataclasses import dataclass, replace
+from unittest.mock import patch
+
+import pytest
+
+from dwd.base import notifications
+from dwd.base.errors import NoSpace, Unavailable
+from dwd.base.ids import CONTROL_GROUP
+from dwd.base.seen import ANYTHING
+from dwd.meta import freshness
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.documents import ENABLED, VERSIONING
+from dwd.meta.core.control.rows import BucketState
+from dwd.objects.access.stored_format import BLOCK, POLICY
+from dwd.objects.access_port import PolicyEdit
+from dwd.objects.access_rules import Rules
+from dwd.objects.at_rest import ObjectKeys
+from dwd.objects.context import Context
+from dwd.objects.documents import store_document
+from dwd.objects.notifications.outboxes import read_subscriptions
+from dwd.objects.quotas import Quotas
+from dwd.objects.service import ObjectService
+from dwd.objects.setting_history import AT_REST, read_history
+from dwd.objects.trash import keep_deleted_buckets
+from dwd.objects.values import Caller
+from tests.support.fakes.meta_nodes import CLOCK, Node, soon
+from tests.support.fakes.object_node import object_node
+from tests.support.fakes.waiting import PATIENCE_SECONDS
+
+pytestmark = pytest.mark.slow
+OWNER, BUCKET = Caller(user="u", access_key="", admin=True), "bkt"
+PUBLIC = b'{"Statement":[{"Effect":"Allow","Principal":"*","Action":"s3:GetObject","Resource":"arn:aws:s3:::bkt/*"}]}'
+
+
+@dataclass
+class Stalled:
+    """A follower whose disk fills up with the next entry, and the leader's client."""
+
+    node: Node
+    context: Context
+    objects: ObjectService
+    leader: MetaClient
+
+    def fill_disk(self) -> None:
+        self.node.host._engine.replicas[CONTROL_GROUP].applier.machine.apply = self._refuse
+
+    def free_disk(self) -> None:
+        del self.node.host._engine.replicas[CONTROL_GROUP].applier.machine.apply
+
+    async def read_stored(self, bucket: str = BUCKET):
+        await self.leader.refresh_view(deadline=soon())
+        return self.leader.view.documents(bucket)
+
+    def _refuse(self, _entries):
+        raise NoSpace("t.full", "no space left on its disk")
+
+
+@pytest.fixture
+async def stalled(tmp_path, monkeypatch) -> AsyncIterator[Stalled]:
+    monkeypatch.setattr("dwd.meta.router.LOCAL_SECONDS", 0.1)
+    monkeypatch.setattr(freshness, "WAIT_SECONDS", 0.3)
+    monkeypatch.setattr(freshness, "FRESHNESS_SECONDS", 2.0)
+    async with object_node(tmp_path, count=3) as first:
+        nodes = first.groups.peers._nodes.values()
+        leader = next(node for node in nodes if node.host.leads(CONTROL_GROUP))
+        node = next(node for node in nodes if node is not leader)
+        meta = node.client
+        keys, quotas = ObjectKeys(first.ring, meta.view), Quotas(meta, CLOCK)
+        context = replace(first.context, meta=meta, keys=keys, rules=Rules(meta), quotas=quotas)
+        keep_deleted_buckets(context)
+        await meta.refresh_view(deadline=soon())
+        objects = ObjectService(context)
+        await objects.create_bucket(OWNER, BUCKET, deadline=soon())
+        await meta.refresh_view(deadline=soon())
+        yield Stalled(node, context, objects, leader.client)
+
+
+async def test_document_is_acknowledged_once_the_old_one_is_no_longer_trusted(stalled):
+    stalled.fill_disk()
+    await stalled.objects.set_document(OWNER, BUCKET, "cors", b"new", deadline=soon())
+    with pytest.raises(Unavailable, match="is stale"):
+        await stalled.node.client.freshness.ensure()  # as authentication does
+    assert (await stalled.read_stored())["cors"] == b"new"
+    stalled.free_disk()
+    await stalled.node.client.refresh_view(deadline=soon())
+    await stalled.objects.set_document(OWNER, BUCKET, "cors", b"newer", deadline=soon())
+    assert stalled.node.client.view.documents(BUCKET)["cors"] == b"newer"
+
+
+async def test_history_names_a_replaced_document_that_this_node_has_not_seen(stalled):
+    stalled.fill_disk()
+    await stalled.leader.set_bucket_document(BUCKET, "cors", b"unseen", fenced=False, deadline=soon())
+    await stalled.objects.set_document(OWNER, BUCKET, "cors", b"new", deadline=soon())
+    assert [change.before for change in read_history(await stalled.read_stored())] == [b"unseen"]
+
+
+async def test_compression_is_changed_and_recorded(stalled):
+    stalled.fill_disk()
+    assert (await stalled.objects.set_bucket_at_rest(OWNER, BUCKET, compression=7, deadline=soon())).compression == 7
+    assert not stalled.node.client.freshness.is_fresh()
+    assert [change.kind for change in read_history(await stalled.read_stored())] == [AT_REST]
+
+
+async def test_shards_get_notification_rules(stalled):
+    rule = notifications.Rule(rule_id="a", form="TopicConfiguration", webhook="hook", events=("s3:ObjectCreated:*",))
+    rules = notifications.encode_rules((rule,))
+    stalled.fill_disk()
+    await store_document(stalled.context, BUCKET, notifications.KIND, rules, deadline=soon())
+    assert BUCKET in await read_subscriptions(stalled.leader, *stalled.leader.shards(), deadline=soon())
+
+
+async def test_removing_a_public_policy_restores_the_block(stalled):
+    edit = PolicyEdit(document=PUBLIC, seen=ANYTHING, allow_public=True)
+    await stalled.objects.access.edit_policy(OWNER, BUCKET, edit, deadline=soon())
+    assert {POLICY, BLOCK} <= (await stalled.read_stored()).keys()
+    stalled.fill_disk()
+    await stalled.objects.access.remove_policy(OWNER, BUCKET, deadline=soon())
+    assert not {POLICY, BLOCK} & (await stalled.read_stored()).keys()
+
+
+async def test_new_bucket_gets_all_its_documents_with_one_wait(stalled):
+    documents, copy = {VERSIONING: ENABLED, "tagging": b"tags"}, stalled.node.client.freshness
+    stalled.fill_disk()
+    with patch.object(copy, "_confirm_freshness", wraps=copy._confirm_freshness) as confirm:
+        await stalled.objects.create_bucket(OWNER, "new", documents=documents, deadline=soon())
+    assert documents.items() <= (await stalled.read_stored("new")).items()
+    assert confirm.await_count == 1
+
+
+async def test_deletion_and_listing_are_refused_early_and_change_nothing(stalled):
+    stalled.fill_disk()
+    async with asyncio.timeout(PATIENCE_SECONDS / 2):
+        with pytest.raises(Unavailable, match="no space left"):
+            await stalled.objects.delete_bucket(OWNER, BUCKET, deadline=soon())
+        with pytest.raises(Unavailable, match="no space left"):
+            await stalled.objects.list_bucket_page(OWNER, limit=10, deadline=soon())
+    await stalled.leader.refresh_view(deadline=soon())
+    assert stalled.leader.view.bucket(BUCKET).state is BucketState.ACTIVE
