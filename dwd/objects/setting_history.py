@@ -38,6 +38,7 @@ VALUES_BYTES_MAX = 24 * KIB
 """The limits on one earlier value and on all of a region's, after compression."""
 UNPACKED_BYTES_MAX = 1024 * KIB
 DIGEST_BYTES = 16
+_DIGITS_PER_BYTE = 2
 
 
 @frozen
@@ -49,8 +50,11 @@ class SettingChange:
     key: str
     first_unix_ms: int
     last_unix_ms: int
-    packed: bytes = field(repr=False)
-    """The compressed earlier value. It is empty if the value is too large or may hold a secret."""
+    packed: str = field(repr=False)
+    """The compressed earlier value in hex, as it is stored, because each change rewrites all of them unread.
+
+    It is empty if the value is too large or may hold a secret.
+    """
     digest: bytes
     """The digest of the new value."""
 
@@ -61,7 +65,7 @@ class SettingChange:
     @property
     def before(self) -> bytes | None:
         """The earlier value, if it was kept."""
-        return _unpack(self.packed) if self.packed else None
+        return _unpack(bytes.fromhex(self.packed)) if self.packed else None
 
 
 @frozen
@@ -84,7 +88,7 @@ def build_history_update(
         key=writer.key,
         first_unix_ms=now_ms,
         last_unix_ms=now_ms,
-        packed=packed if len(packed) <= VALUE_BYTES_MAX and kind != NOTIFICATION else b"",
+        packed=packed.hex() if len(packed) <= VALUE_BYTES_MAX and kind != NOTIFICATION else "",
         digest=hash_setting(after),
     )
     old = documents.get(name, b"")
@@ -134,9 +138,9 @@ def trim_history(changes: Sequence[SettingChange]) -> tuple[SettingChange, ...]:
         user, key, *_ = first.writer if first.writer == second.writer else UNKNOWN
         kept[index] = replace(first, user=user, key=key, last_unix_ms=second.last_unix_ms, digest=second.digest)
         del kept[earlier]
-    while sum(len(change.packed) for change in kept) > VALUES_BYTES_MAX:
+    while sum(len(change.packed) for change in kept) > VALUES_BYTES_MAX * _DIGITS_PER_BYTE:
         index = _find_least_useful(kept, lambda change: len(change.packed))
-        kept[index] = replace(kept[index], packed=b"")
+        kept[index] = replace(kept[index], packed="")
     return tuple(kept)
 
 

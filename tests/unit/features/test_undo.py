@@ -159,13 +159,13 @@ def test_bad_arguments_are_refused(bad):
 def test_flood_of_changes_keeps_the_value_from_before_it(writers, size):
     history = ()
     for time in (0, *range(1_000, 1_200)):
-        key, packed = str(time % writers), b"%d" % time * size
+        key, packed = str(time % writers), (b"%d" % time * size).hex()
         change = SettingChange(
             kind="k", user="u", key=key, first_unix_ms=time, last_unix_ms=time, packed=packed, digest=b""
         )
         history = trim_history([*history, change])
     assert len(history) == CHANGES_MAX
-    assert [change.packed for change in history[:2]] == [b"0" * size, b"1000" * size]
+    assert [bytes.fromhex(change.packed) for change in history[:2]] == [b"0" * size, b"1000" * size]
 
 
 async def test_one_key_is_undone_without_copying_and_the_undo_is_undone(site, monkeypatch):

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import json
+import zlib
 from unittest.mock import patch
 
 import pytest
@@ -64,5 +66,16 @@ def test_document_changes_when_the_history_is_damaged(tmp_path):
         with pytest.raises(Corrupt):
             await change(store, "cors")
         assert store.meta.view.documents(BUCKET)["cors"] == b"new"
+
+    run_story(tmp_path, story)
+
+
+def test_earlier_values_are_stored_in_hex_as_release_1_5_reads_them(tmp_path):
+    async def story(store):
+        await change(store, "cors", b"old")
+        await change(store, "cors")
+        stored = json.loads(zlib.decompress(store.meta.view.documents(BUCKET)[f"{PREFIX}0"]))
+        assert zlib.decompress(bytes.fromhex(stored["changes"][-1]["packed"])) == b"old"
+        assert list_changes(store) == [("cors", b""), ("cors", b"old")]
 
     run_story(tmp_path, story)
