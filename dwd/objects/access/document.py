@@ -118,7 +118,8 @@ def read_new_policy(data: bytes, bucket: str | None, *, as_minio: bool = False) 
         return policy
     version, entries = read_statements(data)
     for number, (statement, entry) in enumerate(zip(policy.statements, entries, strict=True), start=1):
-        yield
+        if number > 1:
+            yield
         try:
             _refuse_empty_principal(entry)
             _refuse_unknown_values(statement, variables=version == "2012-10-17")
@@ -231,7 +232,8 @@ def _read_policy(data: bytes, bucket: str | None, *, as_minio: bool) -> Work[Pol
     version, entries = ("", read_minio_statements(data)) if as_minio else read_statements(data)
     statements = list[Statement]()
     for number, entry in enumerate(entries, start=1):
-        yield
+        if number > 1:  # so a policy of one statement takes no turn of the event loop
+            yield
         if not isinstance(entry, dict):
             raise policy_error(
                 PolicyRule.GRAMMAR, "Could not parse the policy: a statement is not an object", statement=number

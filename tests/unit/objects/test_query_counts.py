@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import json
 from contextlib import contextmanager
 from unittest.mock import patch
 
 from dwd.base.writers import Writer
+from dwd.meta.core.shard.trash.commands import GetTrashTotals
+from dwd.meta.store.database import SqliteTx
+from dwd.objects.access.document import read_new_policy
 from dwd.objects.bodies import GivenBody
 from dwd.objects.documents import store_document
 from dwd.objects.trash import keep_deleted_buckets
-from dwd.objects.values import CompletedPart
+from dwd.objects.values import CompletedPart, ObjectHeaders
 from tests.support.fakes.regions import USER
 from tests.support.meta.one_bucket import BUCKET, run_story
 
@@ -39,3 +43,27 @@ def test_requests_make_no_needless_query(tmp_path):
         assert not await objects.list_bucket_page(USER, limit=10_000, deadline=soon())
 
     run_story(tmp_path, story)
+
+
+def test_trash_totals_take_two_statements_for_each_bucket(tmp_path):
+    async def story(store):
+        objects, soon, counts = store.objects, store.site.soon, []
+        for name in ("first", "second"):
+            await objects.create_bucket(USER, name, deadline=soon())
+            await objects.put(USER, name, "a", GivenBody(b"x"), headers=ObjectHeaders(), deadline=soon())
+            await objects.delete(USER, name, "a", deadline=soon())
+            with (
+                patch.object(SqliteTx, "row", autospec=True, side_effect=SqliteTx.row) as row,
+                patch.object(SqliteTx, "rows", autospec=True, side_effect=SqliteTx.rows) as rows,
+            ):
+                await store.ask_all(GetTrashTotals())
+            counts.append(row.call_count + rows.call_count)
+        assert counts[1] - counts[0] == 2
+
+    run_story(tmp_path, story)
+
+
+def test_new_policy_pauses_only_between_statements():
+    statement = {"Effect": "Deny", "Principal": "*", "Action": "s3:GetObject", "Resource": f"arn:aws:s3:::{BUCKET}/*"}
+    policies = (json.dumps({"Statement": [statement] * count}).encode() for count in (1, 3))
+    assert [len(list(read_new_policy(policy, BUCKET))) for policy in policies] == [0, 4]

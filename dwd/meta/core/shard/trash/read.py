@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from functools import partial
 from typing import LiteralString
 
 from dwd.base import gates
@@ -116,26 +117,31 @@ def _read_totals(reader: Reader, query: GetTrashTotals) -> TrashTotals:
         return TrashTotals(buckets=(), complete_since=END_OF_TIME)
     after, _, digits = query.after.partition(" ")
     created = int(digits, 16) if _CREATED.fullmatch(digits) else END_OF_TIME
+    own = bounds.read_trim_bounds(reader) or bounds.EVERYTHING
+    # Release 1.5 takes a page to end with a whole name, and would forget the keys of the buckets that it misses.
+    iter_totals = partial(
+        _iter_totals, reader, own, QUERY_PAGE_MAX if has_version(reader, gates.UNCOUNTED_TRASH) else -1
+    )
     if query.bucket:
         ((began,),) = reader.rows("SELECT started_unix_ms FROM migrations WHERE number = ?", (schema.MIGRATION.number,))
         (gap,) = reader.row("SELECT through FROM trash_gaps WHERE bucket = ?", (query.bucket,)) or (0,)
         since = max(gap, stamp_from_unix_ms(began))
-        namesakes = tuple(_iter_totals(reader, query.bucket, created if after == query.bucket else -1))
+        namesakes = tuple(iter_totals(query.bucket, created if after == query.bucket else -1))
         return TrashTotals(buckets=namesakes, more=len(namesakes) == QUERY_PAGE_MAX, complete_since=since)
-    totals = list(_iter_totals(reader, after, created)) if digits else []
+    totals = list(iter_totals(after, created)) if digits else []
     while row := reader.row("SELECT bucket FROM trash_totals WHERE bucket > ? ORDER BY bucket LIMIT 1", (after,)):
         if len(totals) >= QUERY_PAGE_MAX:
             return TrashTotals(buckets=tuple(totals), more=True)
-        totals += _iter_totals(reader, after := row[0], -1)
+        totals += iter_totals(after := row[0], -1)
     return TrashTotals(buckets=tuple(totals), more=len(totals) >= QUERY_PAGE_MAX)
 
 
-def _iter_totals(reader: Reader, bucket: str, after_created: int) -> Iterator[TrashTotal]:
+def _iter_totals(
+    reader: Reader, own: bounds.Bounds, limit: int, bucket: str, after_created: int
+) -> Iterator[TrashTotal]:
     """Yields a page of a name's totals. After a split, the stored ones include the sibling's entries for a while."""
-    keys = bounds.read_own_key_range(reader, bucket)
+    keys, values = own.bucket_key_range(bucket), (bucket, after_created, limit)
     is_whole = keys == bounds.EVERYTHING.bucket_key_range(bucket)
-    # Release 1.5 takes a page to end with a whole name, and would forget the keys of the buckets that it misses.
-    values = (bucket, after_created, QUERY_PAGE_MAX if has_version(reader, gates.UNCOUNTED_TRASH) else -1)
     rows = reader.rows(_TOTALS, values) if is_whole else reader.rows(_RECOUNT, (*values, *keys))
     for created, entries, size, block_bytes, meta_bytes, oldest in rows:
         yield TrashTotal(
