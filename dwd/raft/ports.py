@@ -5,7 +5,8 @@ The host is the component that runs all Raft groups of a node. Tests use fake im
 
 from __future__ import annotations
 
-from collections.abc import Coroutine, Mapping, Sequence
+import asyncio
+from collections.abc import Mapping, Sequence
 from enum import Enum
 from pathlib import Path
 from typing import Any, Protocol, Self, runtime_checkable
@@ -186,11 +187,11 @@ class LogStore(Protocol):
         """Frees the recovered entries, once every group is running or known to be broken."""
         ...
 
-    def write(self, writes: Sequence[LogWrite]) -> Coroutine[Any, Any, None]:
-        """Writes in order, and completes once all is durable. Queued writes share one fdatasync.
+    def write(self, writes: Sequence[LogWrite]) -> asyncio.Future[Any]:
+        """Starts writing in order, and returns a future that completes once all is durable.
 
-        The work may start before it is awaited. Raises StorageFailed. After a failed fdatasync the store refuses
-        everything, and the node must stop.
+        Queued writes share one fdatasync. The call or the future raises NoSpace, Busy or StorageFailed. After a failed
+        fdatasync the store refuses everything, and the node must stop.
         """
         ...
 

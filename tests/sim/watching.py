@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -125,7 +126,10 @@ class WatchedLog:
         for log in inner.recovered().values():
             watch.recovered(log.group, log.replica, log)
 
-    async def write(self, writes: Sequence[LogWrite]) -> None:
+    def write(self, writes: Sequence[LogWrite]) -> asyncio.Future[None]:
+        return asyncio.ensure_future(self._write(writes))
+
+    async def _write(self, writes: Sequence[LogWrite]) -> None:
         await self._inner.write(writes)
         for write in writes:
             self._watch.written(write)

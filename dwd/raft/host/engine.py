@@ -1,7 +1,7 @@
 """Runs all Raft groups of a node in one loop.
 
 Each iteration handles received messages, advances the timers (ticks), processes the groups that have work, and starts
-their log writes. The loop sleeps until woken, and never waits for disk or network.
+their log writes. An iteration is one callback of the event loop, runs only on request, and never waits for I/O.
 
 After a process pause, the missed ticks count as one, so that followers do not campaign. Leaders are told how many ticks
 were missed, because their peers may have elected another leader meanwhile. In an idle cluster, ticks are replaced by
@@ -15,6 +15,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable, Coroutine, Sequence
+from contextvars import copy_context
 from functools import partial
 from math import inf
 from typing import Any
@@ -88,7 +89,12 @@ class Engine:
         self._stirred: set[GroupId] = set()
         self._tick_due = False
         self._missed = 0
-        self._wake = asyncio.Event()
+        self._loop = asyncio.get_running_loop()
+        self._context = copy_context()
+        """The context of every iteration. Otherwise, one would inherit the trace of the request that asked for it."""
+        self._persister: Persister | None = None
+        """Is set from `start` until `stop`."""
+        self._iteration: asyncio.Handle | None = None
         self.hibernation = Hibernation(
             node=node, boot=boot, replicas=self.replicas, options=options, transport=transport, stir=self.mark_ready
         )
@@ -111,11 +117,11 @@ class Engine:
         self._inbox.append((node, group, parcels))
         if group == NODES and any(self._is_pulse_from_control_leader(node, parcel) for parcel in parcels):
             self.pulse.fire()  # before the loop runs, so the woken tasks' messages share a frame with the reply
-        self._wake.set()
+        self._request_iteration()
 
     def report_unreachable(self, node: NodeId) -> None:
         self._unreachable.add(node)
-        self._wake.set()
+        self._request_iteration()
 
     def handle_hibernation(self, group: GroupId, node: NodeId, parcel: Nap | NapReply) -> None:
         """Handles a request to hibernate, or the reply to one."""
@@ -141,7 +147,7 @@ class Engine:
     def mark_ready(self, group: GroupId) -> None:
         """Schedules the group for the loop's next iteration."""
         self._stirred.add(group)
-        self._wake.set()
+        self._request_iteration()
 
     def fail(self, group: GroupId, error: BaseException) -> None:
         """Stops `group` on this node, or the whole node if its storage failed."""
@@ -177,17 +183,16 @@ class Engine:
 
     # -- the loop -----------------------------------------------------------------------------------------------
 
-    async def run(self, persister: Persister) -> None:
-        """Runs the loop until canceled."""
-        try:
-            while True:
-                await self._wake.wait()
-                self._wake.clear()
-                self._run_once()
-                persister.flush()
-                self._set_timer(self.quiet.deadline() if self.pulse.is_quiet else inf)
-        finally:
-            self._set_timer(inf)
+    def start(self, persister: Persister) -> None:
+        """Starts the loop. An error outside any group stops the loop and the node."""
+        self._persister = persister
+        self._request_iteration()
+
+    def stop(self) -> None:
+        self._persister = None
+        self._set_timer(inf)
+        if self._iteration is not None:
+            self._iteration.cancel()
 
     async def run_ticks(self) -> None:
         """Generates ticks until canceled. Missed ticks are counted but not replayed."""
@@ -207,7 +212,22 @@ class Engine:
             self._missed += int(lag / period)
             due = due + period if lag < period else now + period
             self._tick_due = True
-            self._wake.set()
+            self._request_iteration()
+
+    def _request_iteration(self) -> None:
+        if self._iteration is None and self._persister is not None:
+            self._iteration = self._loop.call_soon(self._iterate, self._persister, context=self._context)
+
+    def _iterate(self, persister: Persister) -> None:
+        self._iteration = None
+        try:
+            self._run_once()
+            persister.flush()
+            self._set_timer(self.quiet.deadline() if self.pulse.is_quiet else inf)
+        except Exception as error:  # noqa: BLE001 - the event loop would only log it
+            _log.critical("Raft host task failed", task="loop", exc_info=error)
+            self.stop()
+            self._on_fatal(error)
 
     def _set_timer(self, deadline: float) -> None:
         if deadline != self._timer_at:
@@ -215,15 +235,13 @@ class Engine:
                 self._timer.cancel()
             self._timer_at = deadline
             if deadline != inf:
-                self._timer = asyncio.get_running_loop().call_later(
-                    deadline - self._clock.monotonic(), self._on_timer_expired
-                )
+                self._timer = self._loop.call_later(deadline - self._clock.monotonic(), self._on_timer_expired)
 
     def _on_timer_expired(self) -> None:
         LOOP_LAG_SECONDS.record(max(0.0, self._clock.monotonic() - self._timer_at))
         self._expired_at, self._timer_at = self._timer_at, inf
         self.pulse.fire()
-        self._wake.set()
+        self._request_iteration()
 
     def _is_pulse_from_control_leader(self, node: NodeId, parcel: Parcel) -> bool:
         control = self.replicas.get(CONTROL_GROUP)

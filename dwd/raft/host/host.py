@@ -99,7 +99,7 @@ class Host(HostView):
         self._persister = Persister(
             log,
             clock,
-            self._tasks,
+            partial(self._on_task_failure, "persist"),
             in_flight_max=options.writes_in_flight,
             stir=self._engine.mark_ready,
             pace=self._engine.pace,
@@ -195,7 +195,7 @@ class Host(HostView):
         self._transfers.adopt_partial_downloads()
         await self._lifecycle.recover()
         await self._transport.start(PeerHandler(self._engine, self._copies, self._lifecycle))
-        _ = self._tasks.spawn(self._engine.run(self._persister), name="loop")
+        self._engine.start(self._persister)
         _ = self._tasks.spawn(self._engine.run_ticks(), name="ticks")
         if self._probe is not None:
             _ = self._tasks.spawn(self._probe.run(), name="clocks")
@@ -218,6 +218,8 @@ class Host(HostView):
         self._stopped = True
         self._slow_disk.close()
         await self._transport.close()
+        self._engine.stop()
+        self._persister.close()
         await self._tasks.close()
         for group in tuple(self._engine.replicas):
             self._engine.close_replica(self._engine.replicas.pop(group), make_stopped_error(group))

@@ -14,9 +14,11 @@ Invariant: `done` callbacks run in queue order, each after everything queued bef
 
 from __future__ import annotations
 
+import asyncio
 from collections import deque
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable
 from enum import Enum
+from functools import partial
 from typing import Any
 
 import structlog
@@ -28,7 +30,6 @@ from dwd.base.units import MIB
 from dwd.raft.host.disk_latency import DiskLatency
 from dwd.raft.ports import LogStore, LogWrite
 from dwd.raft.telemetry import PERSIST_SECONDS
-from dwd.runtime.tasks import Tasks
 
 WRITE_BYTES_MAX = 8 * MIB
 IN_FLIGHT_BYTES_MAX = 16 * MIB
@@ -56,7 +57,7 @@ class _Batch:
 
 
 class Persister:
-    """Writes the node's shared log. If a write fails for good, its error is raised in a task of `tasks`.
+    """Writes the node's shared log. If a write fails for good, `on_failure` gets its error.
 
     Groups that `try_admit` turned away are woken when there is capacity. `refusal` is set while the log's disk is full.
     """
@@ -65,7 +66,7 @@ class Persister:
         self,
         log: LogStore,
         clock: Clock,
-        tasks: Tasks,
+        on_failure: Callable[[BaseException], None],
         *,
         in_flight_max: int,
         stir: Callable[[GroupId], None],
@@ -73,7 +74,8 @@ class Persister:
     ) -> None:
         self._log = log
         self._clock = clock
-        self._tasks = tasks
+        self._on_failure = on_failure
+        self._closed = False
         self._in_flight_max = in_flight_max
         self._stir = stir
         self._pace = pace
@@ -99,7 +101,8 @@ class Persister:
         batch = self._pending[-1]
         if write is not None:
             batch.writes.append(write)
-            batch.bytes += sum(len(entry.payload) for entry in write.entries)
+            for entry in write.entries:
+                batch.bytes += len(entry.payload)
         batch.callbacks.append(done)
 
     def discard_writes(self, group: GroupId) -> None:
@@ -124,6 +127,10 @@ class Persister:
             else:
                 self._finish_batch(batch, _WriteState.DURABLE)
 
+    def close(self) -> None:
+        """Ignores the outcome of the writes that are still running."""
+        self._closed = True
+
     def get_write_times(self, group: GroupId, index: LogIndex) -> tuple[float, float] | None:
         """Returns the start and end time of the entry's write, for tracing, or None if the write is not recent."""
         for written_group, first, last, began, ended in reversed(self._recent):
@@ -145,15 +152,27 @@ class Persister:
             self._pause_writes(error)
             self._finish_batch(batch, _WriteState.REFUSED)
         else:
-            self._tasks.spawn_wrapper(self._await_write(batch, written, began), written, name="persist")
+            written.add_done_callback(partial(self._on_written, batch, began))
 
-    async def _await_write(self, batch: _Batch, written: Coroutine[Any, Any, None], began: float) -> None:
-        try:
-            await written
-        except (NoSpace, Busy) as error:
-            self._pause_writes(error)
-            self._finish_batch(batch, _WriteState.REFUSED)
+    def _on_written(self, batch: _Batch, began: float, written: asyncio.Future[Any]) -> None:
+        if written.cancelled():
             return
+        error = written.exception()
+        if self._closed:
+            return
+        try:
+            if error is None:
+                self._record_write_time(batch, began)
+                self._finish_batch(batch, _WriteState.DURABLE)
+            elif isinstance(error, (NoSpace, Busy)):
+                self._pause_writes(error)
+                self._finish_batch(batch, _WriteState.REFUSED)
+            else:
+                self._on_failure(error)
+        except Exception as failure:  # noqa: BLE001 - the event loop would only log it
+            self._on_failure(failure)
+
+    def _record_write_time(self, batch: _Batch, began: float) -> None:
         now = self._clock.monotonic()
         PERSIST_SECONDS.record(now - began)
         for write in batch.writes:
@@ -161,7 +180,6 @@ class Persister:
                 self._recent.append((write.group, write.entries[0].index, write.entries[-1].index, began, now))
         if self._pace is not None:
             self._pace.record_write(now - began, now)
-        self._finish_batch(batch, _WriteState.DURABLE)
 
     def _pause_writes(self, error: NoSpace | Busy) -> None:
         self._refused = True

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import struct
-from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -146,15 +146,13 @@ class RaftLog:
     def release_recovered(self) -> None:
         self._recovered.clear()
 
-    def write(self, writes: Sequence[LogWrite]) -> Coroutine[Any, Any, None]:
-        """Submits the writes at once, and returns an awaitable that completes when they are durable.
-
-        A coroutine function would submit them one event loop iteration later, which is slow on a busy loop.
-        """
+    def write(self, writes: Sequence[LogWrite]) -> asyncio.Future[Any]:
+        """Submits the writes at once, and returns a future that completes when they are durable."""
         futures = [self._submit(part) for part in _split_submissions(writes, self._options.batch_bytes)]
         if self.on_write is not None:
             self.on_write()
-        return _await_all(futures)
+        # The journal completes submissions in order, and fails all that are queued behind a failed one.
+        return futures[-1] if futures else asyncio.gather()
 
     def find_end(self, group: GroupId) -> tuple[ReplicaId, int] | None:
         """Returns the group's replica and the index of its last submitted entry, or None if it has no log."""
@@ -374,11 +372,6 @@ class RaftLog:
                 entries.append(entry)
                 content = content[size:]
         return entries
-
-
-async def _await_all(futures: Sequence[asyncio.Future[Sequence[Position]]]) -> None:
-    for future in futures:
-        _ = await future
 
 
 class _Part:

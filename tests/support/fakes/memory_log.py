@@ -35,7 +35,10 @@ class MemoryLogStore:
     def release_recovered(self) -> None:
         self._found = {}
 
-    async def write(self, writes: Sequence[LogWrite]) -> None:
+    def write(self, writes: Sequence[LogWrite]) -> asyncio.Future[None]:
+        return asyncio.ensure_future(self._write(writes))
+
+    async def _write(self, writes: Sequence[LogWrite]) -> None:
         async with self._turn:
             await self.open_gate.wait()
             await asyncio.sleep(self.delay_seconds)

@@ -33,7 +33,6 @@ from dwd.raft.rpc.transport import PeerStream
 from dwd.raft.transport import NODES, Beat, Pace, Parcel
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.serial import ThreadLanes
-from dwd.runtime.tasks import Tasks
 from tests.support.fakes.dict_machine import DictDisk, DictMachine
 from tests.support.fakes.manual_clock import ManualClock
 from tests.support.fakes.memory_log import MemoryLogStore
@@ -65,12 +64,12 @@ class _Picky(MemoryLogStore):
         self.refusing: list[DwError] = []
         self.terms: list[int] = []
 
-    async def write(self, writes: Sequence[LogWrite]) -> None:
+    async def _write(self, writes: Sequence[LogWrite]) -> None:
         if self.refusing:
             error = self.refusing.pop()
             await until(lambda: bool(self.terms), "a later write")
             raise error
-        await super().write(writes)
+        await super()._write(writes)
         self.terms += [write.hard_state.term for write in writes if write.hard_state is not None]
 
 
@@ -85,92 +84,104 @@ async def drained(persister: Persister, done: Callable[[], bool]) -> bool:
 
 class TestPersister:
     async def test_callbacks_run_in_order_when_writes_and_bare_callbacks_mix(self) -> None:
-        async with Tasks("test", failed) as tasks:
-            log, done = MemoryLogStore(), list[int]()
-            persister = Persister(log, SystemClock(), tasks, in_flight_max=2, stir=lambda _: None)
-            for turn in range(9):
-                persister.queue(write(turn) if turn % 3 else None, partial(done.append, turn))
-                persister.flush()
-            await until(lambda: len(done) == 9, "all to be durable")
-            assert done == sorted(done)
+        log, done = MemoryLogStore(), list[int]()
+        persister = Persister(log, SystemClock(), partial(failed, "write"), in_flight_max=2, stir=lambda _: None)
+        for turn in range(9):
+            persister.queue(write(turn) if turn % 3 else None, partial(done.append, turn))
+            persister.flush()
+        await until(lambda: len(done) == 9, "all to be durable")
+        assert done == sorted(done)
 
     async def test_what_waits_becomes_one_write_when_the_log_is_slow(self) -> None:
-        async with Tasks("test", failed) as tasks:
-            log, done = MemoryLogStore(), list[int]()
-            persister = Persister(log, SystemClock(), tasks, in_flight_max=2, stir=lambda _: None)
-            log.open_gate.clear()
-            for turn in range(50):
-                persister.queue(write(turn), partial(done.append, turn))
-                persister.flush()
-            log.open_gate.set()
-            await until(lambda: len(done) == 50, "all to be durable")
-            assert log.writes == 3
-            assert log.durable[GROUP].hard_state.term == 49
+        log, done = MemoryLogStore(), list[int]()
+        persister = Persister(log, SystemClock(), partial(failed, "write"), in_flight_max=2, stir=lambda _: None)
+        log.open_gate.clear()
+        for turn in range(50):
+            persister.queue(write(turn), partial(done.append, turn))
+            persister.flush()
+        log.open_gate.set()
+        await until(lambda: len(done) == 50, "all to be durable")
+        assert log.writes == 3
+        assert log.durable[GROUP].hard_state.term == 49
 
     async def test_nothing_is_reported_durable_when_it_is_not(self) -> None:
-        async with Tasks("test", failed) as tasks:
-            log, done = MemoryLogStore(), list[int]()
-            persister = Persister(log, SystemClock(), tasks, in_flight_max=2, stir=lambda _: None)
-            log.open_gate.clear()
-            persister.queue(write(1), partial(done.append, 1))
-            persister.flush()
-            persister.queue(None, partial(done.append, 2))
-            persister.flush()
-            for _ in range(10):
-                await asyncio.sleep(0)
-            assert done == []
-            log.open_gate.set()
-            await until(lambda: done == [1, 2], "both to be durable")
+        log, done = MemoryLogStore(), list[int]()
+        persister = Persister(log, SystemClock(), partial(failed, "write"), in_flight_max=2, stir=lambda _: None)
+        log.open_gate.clear()
+        persister.queue(write(1), partial(done.append, 1))
+        persister.flush()
+        persister.queue(None, partial(done.append, 2))
+        persister.flush()
+        for _ in range(10):
+            await asyncio.sleep(0)
+        assert done == []
+        log.open_gate.set()
+        await until(lambda: done == [1, 2], "both to be durable")
 
     async def test_a_group_is_stirred_when_there_is_room_again(self) -> None:
-        async with Tasks("test", failed) as tasks:
-            log, stirred = MemoryLogStore(), list[GroupId]()
-            persister = Persister(log, SystemClock(), tasks, in_flight_max=1, stir=stirred.append)
-            assert persister.try_admit(GROUP)
-            persister.queue(write(1), lambda: None)
-            persister.flush()
-            assert not persister.try_admit(GROUP)
-            await until(lambda: stirred == [GROUP], "the group to be stirred")
+        log, stirred = MemoryLogStore(), list[GroupId]()
+        persister = Persister(log, SystemClock(), partial(failed, "write"), in_flight_max=1, stir=stirred.append)
+        assert persister.try_admit(GROUP)
+        persister.queue(write(1), lambda: None)
+        persister.flush()
+        assert not persister.try_admit(GROUP)
+        await until(lambda: stirred == [GROUP], "the group to be stirred")
 
     async def test_refused_writes_come_again_in_their_old_order_when_there_is_space(self) -> None:
         """Two are out when the first is refused; the one that got through must not be the last word."""
-        async with Tasks("test", failed) as tasks:
-            log, done = _Picky(), list[int]()
-            persister = Persister(log, SystemClock(), tasks, in_flight_max=2, stir=lambda _: None)
-            log.refusing = [Busy("test.busy", "one moment")]
-            for turn in (1, 2, 3):
-                persister.queue(write(turn), partial(done.append, turn))
-                persister.flush()
-            await until(lambda: log.terms == [2], "the second to overtake the first")
-            assert done == []
-            assert await drained(persister, lambda: done == [1, 2, 3])
-            assert log.terms[0] == 2
-            assert log.terms[1:] == [1, 2, 3]
-            assert log.durable[GROUP].hard_state.term == 3
+        log, done = _Picky(), list[int]()
+        persister = Persister(log, SystemClock(), partial(failed, "write"), in_flight_max=2, stir=lambda _: None)
+        log.refusing = [Busy("test.busy", "one moment")]
+        for turn in (1, 2, 3):
+            persister.queue(write(turn), partial(done.append, turn))
+            persister.flush()
+        await until(lambda: log.terms == [2], "the second to overtake the first")
+        assert done == []
+        assert await drained(persister, lambda: done == [1, 2, 3])
+        assert log.terms[0] == 2
+        assert log.terms[1:] == [1, 2, 3]
+        assert log.durable[GROUP].hard_state.term == 3
 
     async def test_what_is_forgotten_is_not_written_when_it_had_been_refused(self) -> None:
-        async with Tasks("test", failed) as tasks:
-            log, done = MemoryLogStore(), list[int]()
-            persister = Persister(log, SystemClock(), tasks, in_flight_max=2, stir=lambda _: None)
-            log.full = True
-            persister.queue(write(1), partial(done.append, 1))
-            persister.flush()
-            await until(lambda: persister.refusal is not None, "the write to be refused")
-            persister.discard_writes(GROUP)
-            log.full = False
-            assert await drained(persister, lambda: done == [1])
-            assert GROUP not in log.durable
+        log, done = MemoryLogStore(), list[int]()
+        persister = Persister(log, SystemClock(), partial(failed, "write"), in_flight_max=2, stir=lambda _: None)
+        log.full = True
+        persister.queue(write(1), partial(done.append, 1))
+        persister.flush()
+        await until(lambda: persister.refusal is not None, "the write to be refused")
+        persister.discard_writes(GROUP)
+        log.full = False
+        assert await drained(persister, lambda: done == [1])
+        assert GROUP not in log.durable
 
     async def test_large_writes_stay_apart_when_they_would_exceed_the_bound(self) -> None:
-        async with Tasks("test", failed) as tasks:
-            log, done = MemoryLogStore(), list[int]()
-            persister = Persister(log, SystemClock(), tasks, in_flight_max=9, stir=lambda _: None)
-            for turn in range(4):
-                persister.queue(write(turn, payload_bytes=WRITE_BYTES_MAX), partial(done.append, turn))
-            persister.flush()
-            assert not persister.try_admit(GROUP)
-            await until(lambda: len(done) == 4, "all to be durable")
-            assert log.writes == 4
+        log, done = MemoryLogStore(), list[int]()
+        persister = Persister(log, SystemClock(), partial(failed, "write"), in_flight_max=9, stir=lambda _: None)
+        for turn in range(4):
+            persister.queue(write(turn, payload_bytes=WRITE_BYTES_MAX), partial(done.append, turn))
+        persister.flush()
+        assert not persister.try_admit(GROUP)
+        await until(lambda: len(done) == 4, "all to be durable")
+        assert log.writes == 4
+
+    async def test_failed_write_is_reported_and_never_counts_as_durable(self) -> None:
+        log, done, failures = MemoryLogStore(), list[int](), list[BaseException]()
+        persister = Persister(log, SystemClock(), failures.append, in_flight_max=2, stir=lambda _: None)
+        log.failing = True
+        persister.queue(write(1), partial(done.append, 1))
+        persister.flush()
+        await until(lambda: bool(failures), "the failure")
+        assert "told to fail" in str(failures[0])
+        assert done == []
+
+    async def test_write_that_ends_after_closing_is_not_reported(self) -> None:
+        log, done = MemoryLogStore(), list[int]()
+        persister = Persister(log, SystemClock(), partial(failed, "write"), in_flight_max=2, stir=lambda _: None)
+        persister.queue(write(1), partial(done.append, 1))
+        persister.flush()
+        persister.close()
+        await log.write([write(2)])
+        assert (log.writes, done) == (2, [])
 
 
 class TestReads:
