@@ -127,7 +127,7 @@ class WatchedLog:
             watch.recovered(log.group, log.replica, log)
 
     def write(self, writes: Sequence[LogWrite]) -> asyncio.Future[None]:
-        return asyncio.ensure_future(self._write(writes))
+        return asyncio.get_running_loop().create_task(self._write(writes))
 
     async def _write(self, writes: Sequence[LogWrite]) -> None:
         await self._inner.write(writes)

@@ -36,7 +36,7 @@ class MemoryLogStore:
         self._found = {}
 
     def write(self, writes: Sequence[LogWrite]) -> asyncio.Future[None]:
-        return asyncio.ensure_future(self._write(writes))
+        return asyncio.get_running_loop().create_task(self._write(writes))
 
     async def _write(self, writes: Sequence[LogWrite]) -> None:
         async with self._turn:

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+from contextvars import ContextVar
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
@@ -31,6 +33,24 @@ async def test_one_node_commits_alone_when_it_is_the_only_voter(tmp_path: Path) 
     async with TestCluster(tmp_path, 1) as cluster:
         await cluster.put("a", "1")
         assert cluster.node(1).value("a") == "1"
+
+
+async def test_proposal_starts_no_task_of_the_host(tmp_path: Path) -> None:
+    async with TestCluster(tmp_path, 1) as cluster:
+        host = (await cluster.leader()).host
+        with patch.object(host._tasks, "spawn", wraps=host._tasks.spawn) as spawn:
+            await host.propose(GROUP, b"a=1", deadline=soon())
+        spawn.assert_not_called()
+
+
+async def test_engine_does_not_run_in_the_context_of_the_proposer(tmp_path: Path) -> None:
+    request = ContextVar("request", default="")
+    async with TestCluster(tmp_path, 1) as cluster:
+        host, seen = (await cluster.leader()).host, set[str]()
+        flush = host._persister.flush
+        with patch.object(host._persister, "flush", lambda: (seen.add(request.get()), flush())), request.set("mine"):
+            await host.propose(GROUP, b"a=1", deadline=soon())
+        assert seen == {""}
 
 
 async def test_a_command_is_taken_as_soon_as_the_status_names_the_leader(tmp_path: Path) -> None:
