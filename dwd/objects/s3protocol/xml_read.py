@@ -12,8 +12,8 @@ Source: XML 1.0, section 4.3.3 (encodings); XML Schema part 2 (white space, bool
 
 from __future__ import annotations
 
-import inspect
 import re
+from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -34,6 +34,8 @@ An object key of 1,024 characters needs at most 10 KiB.
 """
 SLICE_BYTES = 4 * KIB
 """The bytes parsed between yields to the event loop. A slice holds at most about a thousand elements."""
+PARSER_BYTES_MAX = 256 * KIB
+"""A parser is not used again after this many bytes, because it remembers every element name that it has seen."""
 _PROLOG = re.compile(rb"(?>\s+|<!--.*?-->|<\?.*?\?>)*+<[^!?]", re.DOTALL)
 """Matches a document up to its root element, but only if that part has no DOCTYPE.
 
@@ -71,6 +73,8 @@ _TOKENS = {
 }
 TYPED = frozenset(_BOOLEANS | _INTEGERS | _TOKENS)
 """The elements whose surrounding whitespace is ignored. Other elements, such as keys and tags, keep theirs."""
+_idle_parser: deque[tuple[etree.XMLParser, _TreeBuilder]] = deque(maxlen=1)
+"""The parser of the last well-formed document. Making a parser takes longer than parsing a small document."""
 
 
 @dataclass(slots=True)
@@ -84,16 +88,11 @@ class Element:
 
 def parse_document(data: bytes, root: str = "") -> Work[Element]:
     """Returns the root element, which must be named `root` if given. Raises InvalidArgument s3.malformed_xml."""
-    tree: Any = _TreeBuilder(root)  # lxml's own type for it asks for methods that are optional
-    parser = etree.XMLParser(
-        target=tree,
-        encoding="utf-8",
-        resolve_entities=False,
-        no_network=True,
-        load_dtd=False,
-        dtd_validation=False,
-        huge_tree=False,
-    )
+    try:
+        parser, tree = _idle_parser.pop()
+    except IndexError:
+        parser, tree = _create_parser()
+    tree.begin(root)
     run = 0
     try:
         data = as_utf8(data).lstrip()
@@ -115,7 +114,24 @@ def parse_document(data: bytes, root: str = "") -> Work[Element]:
         element: Element = parser.close()
     except etree.XMLSyntaxError, ValueError, LookupError:
         raise malformed_xml_error("not well-formed") from None
+    tree.parsed_bytes += len(data)
+    if tree.parsed_bytes < PARSER_BYTES_MAX:
+        _idle_parser.append((parser, tree))
     return element
+
+
+def _create_parser() -> tuple[etree.XMLParser, _TreeBuilder]:
+    tree: Any = _TreeBuilder()  # lxml's own type for it asks for methods that are optional
+    parser = etree.XMLParser(
+        target=tree,
+        encoding="utf-8",
+        resolve_entities=False,
+        no_network=True,
+        load_dtd=False,
+        dtd_validation=False,
+        huge_tree=False,
+    )
+    return parser, tree
 
 
 def find_child_text(element: Element, child: str) -> str | None:
@@ -152,7 +168,11 @@ def malformed_xml_error(why: str) -> InvalidArgument:
 class _TreeBuilder:
     """An lxml parser target that builds elements and enforces the limits."""
 
-    def __init__(self, root: str) -> None:
+    parsed_bytes = 0
+    """The total size of the documents that its parser has finished."""
+
+    def begin(self, root: str) -> None:
+        """Prepares for a document whose root element must be named `root`, unless that is empty."""
         self._root_element: Element | None = None
         self._root = root
         self._open: list[tuple[Element, list[Element]]] = []
@@ -169,9 +189,6 @@ class _TreeBuilder:
         self._open.append((element, []))
         if len(self._open) > DEPTH_MAX or self._count > ELEMENTS_MAX:
             raise malformed_xml_error("too deeply nested or too long")
-
-    # lxml inspects this method for each document, which would take longer than parsing a small one.
-    start.__signature__ = inspect.signature(start)  # type: ignore[attr-defined]
 
     def data(self, text: str) -> None:
         element, inside = self._open[-1]
