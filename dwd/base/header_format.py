@@ -21,6 +21,8 @@ FORMAT_WITH_MORE = b"\x02"
 CONTENT_TYPE_DEFAULT = "application/octet-stream"
 EDITS, EDITS_SEARCH_BYTES = "edits", b'"edits":['
 """The field of `more` that records edits, and the bytes by which to find it."""
+_DECODER = json.JSONDecoder()
+_ENCODER = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False)
 
 
 class HeaderParts(NamedTuple):
@@ -63,7 +65,7 @@ def decode_header_parts(encoded: bytes) -> HeaderParts:
     if encoded[:1] not in {FORMAT, FORMAT_WITH_MORE}:
         raise VersionRefused("objects.headers_format", f"object headers of unknown format {encoded[0]}")
     try:
-        content_type, system, user, *rest = json.loads(encoded[1:])
+        content_type, system, user, *rest = _DECODER.decode(encoded[1:].decode(errors="surrogatepass"))
         return HeaderParts(content_type, system, user, dict(rest[0]) if rest else {})
     except (ValueError, TypeError) as error:
         raise damaged_headers_error() from error
@@ -75,4 +77,4 @@ def damaged_headers_error() -> Corrupt:
 
 
 def _encode_json(value: object) -> bytes:
-    return json.dumps(value, separators=(",", ":"), ensure_ascii=False).encode()
+    return _ENCODER.encode(value).encode()

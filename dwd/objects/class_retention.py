@@ -95,6 +95,8 @@ def require_class_kept(
 
     Raises PermissionDenied classification.lowering, or the errors of `require_deletable`.
     """
+    if not classification.labels:
+        return
     before = classification.classify_object(version.key, decode_headers(version.headers).tags)
     after = classification.classify_object(version.key, changed.tags)
     lost = tuple(label for label in classification.labels if label.data_class in before - after)

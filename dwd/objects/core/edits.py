@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Mapping
+from itertools import starmap
 from typing import NamedTuple
 
 from dwd.base.header_format import EDITS, EDITS_SEARCH_BYTES, decode_header_parts, encode_header_parts
@@ -62,7 +63,7 @@ def record_edit(old: bytes, new: bytes, writer: Writer, unix_ms: int) -> bytes:
     before, after = decode_header_parts(old).more, decode_header_parts(new).more
     changed = (name for name in _REVERTIBLE if before.get(name) != after.get(name))
     added = [_Edit(unix_ms, *writer[:2], name, json.dumps(before.get(name))) for name in changed]
-    return _encode(new, [*_decode(old), *added], {})
+    return _encode(new, [*starmap(_Edit, before.get(EDITS, ())), *added], {})
 
 
 def record_lock_edit(headers: bytes, before: Lock, writer: Writer, unix_ms: int) -> bytes:
