@@ -32,6 +32,7 @@ WINDOW_MAX = 4_096
 FORGETTING = 0
 """A reserved session ID. The `used` column of its row holds the log index of the last eviction."""
 
+_STORE = "INSERT INTO sessions VALUES (?1, ?2, ?3, ?4) ON CONFLICT DO UPDATE SET used = ?2, lowest = ?3, results = ?4"
 _COUNT = struct.Struct(">I")
 _HEAD = struct.Struct(">QI")
 
@@ -127,13 +128,10 @@ class Sessions:
                 "INSERT OR REPLACE INTO sessions VALUES (?, ?, 0, ?)", (FORGETTING, self._last_eviction, _encode({}))
             )
             self._last_eviction_written = self._last_eviction
-        if self._dirty:
-            rows = [(s, self._sessions[s]) for s in sorted(self._dirty)]
-            tx.run_many(
-                "INSERT OR REPLACE INTO sessions VALUES (?, ?, ?, ?)",
-                [(s, row.used, row.lowest, _encode(row.results)) for s, row in rows],
-            )
-            self._dirty.clear()
+        for session in sorted(self._dirty):
+            row = self._sessions[session]
+            tx.run(_STORE, (session, row.used, row.lowest, _encode(row.results)))
+        self._dirty.clear()
 
     def _remove(self, session: int, index: LogIndex) -> None:
         self._last_eviction = index

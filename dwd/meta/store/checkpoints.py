@@ -14,9 +14,8 @@ from __future__ import annotations
 import errno
 import os
 from array import array
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
-from pathlib import Path
+from collections.abc import Callable
+from contextlib import suppress
 
 import apsw
 
@@ -33,13 +32,15 @@ class Checkpointer:
 
     def __init__(self, connection: apsw.Connection, wal_bytes_max: Callable[[], float]) -> None:
         self._connection, self._wal_bytes_max = connection, wal_bytes_max
-        self._database, self._wal = Path(connection.filename), Path(connection.filename_wal)
+        self._database, self._wal = connection.filename, connection.filename_wal
         self._failure: StorageFailed | None = None
         self._wal_pages = self._pages_at_last_attempt = 0
         self._committed_pages = 0
         """The database's size in pages as of the last commit, or 0 if it must be read again."""
         self._size_before_growth: int | None = None
         """The size of the database file before the current transaction extended it."""
+        self._wal_size_before: int | None = None
+        """The size of the WAL before the current transaction."""
         connection.set_wal_hook(self._record_wal_size)
 
     def run(self, *, truncate: bool = False) -> bool:
@@ -79,37 +80,34 @@ class Checkpointer:
             with suppress(NoSpace, Busy):
                 self.run(truncate=True)
 
+    def begin(self) -> None:
+        """Begins a transaction. If it fails for lack of space, roll it back and call `release_space`."""
+        self._wal_size_before = self._size_before_growth = None
+        if not self._committed_pages:
+            self._trim_database()
+            self._committed_pages = self._connection.pragma("page_count")
+        self._wal_size_before = _measure_file(self._wal)
+        self._connection.execute("BEGIN IMMEDIATE")
+
     def commit(self) -> None:
-        """Allocates the space for the open transaction's checkpoint, and commits. Call it inside `release_if_full`."""
+        """Allocates the space for the open transaction's checkpoint, and commits."""
         if (pages := self._connection.pragma("page_count")) > self._committed_pages:
             self._extend_database(pages)
         self._connection.execute("COMMIT")
         self._committed_pages = pages
 
-    @contextmanager
-    def release_if_full(self, require_undamaged: Callable[[], None]) -> Iterator[None]:
-        """Wraps exactly one transaction. If it raises NoSpace, gives back the space that it took, and checkpoints.
+    def release_space(self) -> None:
+        """Gives back the space that a rolled-back transaction took, and checkpoints.
 
         SQLite leaves rolled-back pages at the end of the WAL, where they hold the disk's last free space. The rest of
         the WAL stays allocated, so that the next transaction can reuse it even if another program fills the disk.
-        `require_undamaged` must raise if the rollback failed.
         """
-        if not self._committed_pages:
-            with translate_db_errors("measuring the database"):
-                self._trim_database()
-                self._committed_pages = self._connection.pragma("page_count")
-        wal_size, self._size_before_growth = _measure_file(self._wal), None
-        try:
-            yield
-        except NoSpace:
-            require_undamaged()
-            self._connection.pragma("secure_delete", "FAST")  # zeroed pages take room in the WAL; vacuuming resets it
-            with suppress(OSError, NoSpace, Busy), translate_db_errors("releasing space"):
-                for path, size_before in ((self._wal, wal_size), (self._database, self._size_before_growth)):
-                    if size_before is not None and size_before < path.stat().st_size:
-                        os.truncate(path, size_before)
-                self.run()
-            raise
+        self._connection.pragma("secure_delete", "FAST")  # zeroed pages take room in the WAL; vacuuming resets it
+        with suppress(OSError, NoSpace, Busy), translate_db_errors("releasing space"):
+            for path, size_before in ((self._wal, self._wal_size_before), (self._database, self._size_before_growth)):
+                if size_before is not None and size_before < (_measure_file(path) or 0):
+                    os.truncate(path, size_before)
+            self.run()
 
     def record_failure(self, error: StorageFailed) -> None:
         """Records an I/O error, so that all later checkpoints are refused. A full disk is not recorded."""
@@ -149,7 +147,7 @@ class Checkpointer:
         """
         used_bytes = size(self._connection)
         with suppress(OSError, NoSpace, Busy):
-            if self._database.stat().st_size > used_bytes and self.run(truncate=True):
+            if (_measure_file(self._database) or 0) > used_bytes and self.run(truncate=True):
                 os.truncate(self._database, used_bytes)
 
     def _control_file(self, operation: int, argument: array[int]) -> None:
@@ -161,8 +159,8 @@ class Checkpointer:
         return apsw.SQLITE_OK
 
 
-def _measure_file(path: Path) -> int | None:
+def _measure_file(path: str) -> int | None:
     try:
-        return path.stat().st_size
+        return os.stat(path).st_size  # noqa: PTH116 - every transaction calls this, and paths are slow
     except OSError:
         return None

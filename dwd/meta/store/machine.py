@@ -64,6 +64,8 @@ class _Open:
     checkpointer: Checkpointer
 
 
+type _Applied = tuple[SnapshotMeta, list[Outcome | None]]
+"""The log position after a batch, and the outcome of each entry."""
 Changed = Callable[[frozenset[Part]], None]
 """A callback that runs on the applying thread after a commit changes the control Raft group's state."""
 
@@ -165,16 +167,9 @@ class SqliteMachine:
         began = thread_time()
         self._batch.clear()
         try:
-            checkpointer = self._open.checkpointer
-            checkpointer.limit_wal()
-            with checkpointer.release_if_full(self._require_undamaged), translate_db_errors("applying"):
-                self._connection.execute("BEGIN IMMEDIATE")
-                try:
-                    position, outcomes = self._apply_all(entries)
-                    checkpointer.commit()
-                except BaseException:
-                    self._roll_back()
-                    raise
+            opened = self._open
+            opened.checkpointer.limit_wal()
+            position, outcomes = self._apply_in_transaction(opened, entries)
         except Corrupt as error:
             self._damaged = error
             raise
@@ -184,17 +179,18 @@ class SqliteMachine:
             raise
         self._position = position
         self._update_stopped_time(entries)
-        has_new_schema = self._version != self._open.engine.version  # its changes to rows are not reported
-        self._version = self._open.engine.version
+        has_new_schema = self._version != opened.engine.version  # its changes to rows are not reported
+        self._version = opened.engine.version
         if self._meter is not None:
             self._meter.applied(self._group, self._batch, sum(len(e.payload) for e in entries), thread_time() - began)
-            if (commands := self._open.shard) and (losses := commands.shard.trash.losses):
+            if (commands := opened.shard) and (losses := commands.shard.trash.losses):
                 self._meter.add_losses((self._group, bucket, loss, count) for (bucket, loss), count in losses.items())
                 losses.clear()
         self._batch.clear()
         self._applying = None
         self._record_changed_buckets(everything=has_new_schema)
-        self._notify_changes(everything=has_new_schema)
+        if opened.control is not None:
+            self._notify_changes(everything=has_new_schema)
         return outcomes
 
     def checkpoint(self) -> LogIndex | None:
@@ -358,9 +354,27 @@ class SqliteMachine:
         checkpointer = self._opened.checkpointer if self._opened else Checkpointer(connection, self._wal_bytes_max)
         return _Open(connection=connection, control=control, shard=shard, engine=engine, checkpointer=checkpointer)
 
-    def _apply_all(self, entries: Sequence[Entry]) -> tuple[SnapshotMeta, list[Outcome | None]]:
+    def _apply_in_transaction(self, opened: _Open, entries: Sequence[Entry]) -> _Applied:
+        try:
+            try:
+                opened.checkpointer.begin()
+                try:
+                    applied = self._apply_all(opened, entries)
+                    opened.checkpointer.commit()
+                except BaseException:
+                    self._roll_back()
+                    raise
+            except apsw.Error as error:
+                raise database.as_dw_error(error, "applying") from error
+        except NoSpace:
+            self._require_undamaged()  # the rollback may have failed
+            opened.checkpointer.release_space()
+            raise
+        return applied
+
+    def _apply_all(self, opened: _Open, entries: Sequence[Entry]) -> _Applied:
         index, configuration = self._position.index, self._position.configuration
-        engine = self._open.engine
+        engine = opened.engine
         outcomes: list[Outcome | None] = []
         for entry in entries:
             if entry.index != index + 1:
@@ -379,9 +393,9 @@ class SqliteMachine:
         position = _position_of(entries[-1], configuration)
         engine.flush()
         if configuration is self._position.configuration:
-            database.advance_position(self._connection, position)
+            database.advance_position(opened.connection, position)
         else:
-            database.write_position(self._connection, position)
+            database.write_position(opened.connection, position)
         self._hasher.store(position)
         return position, outcomes
 

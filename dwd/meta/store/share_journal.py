@@ -20,7 +20,7 @@ from dwd.raft.core.types import SnapshotMeta
 
 BUCKETS_MAX = 5_000
 """The most buckets in a journal. A reader that has missed the changes of more starts over."""
-_TABLES = ("shares", "feeds", "debts", "entries", "buckets")
+_TABLES = frozenset({"shares", "feeds", "debts", "entries", "buckets"})
 """The tables from which a bucket's replication state and backlog are read. The first column of each is the bucket."""
 
 
@@ -71,4 +71,4 @@ class ShareJournal:
 
 def list_buckets_in_rows(rows_by_table: Mapping[str, Iterable[Row]]) -> set[str]:
     """Returns the buckets that these added or removed rows of a shard belong to, as far as replication reads them."""
-    return {row[0] for table in _TABLES for row in rows_by_table.get(table, ())}
+    return {row[0] for table in rows_by_table if table in _TABLES for row in rows_by_table[table]}

@@ -19,6 +19,7 @@ import struct
 from collections import defaultdict
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import cache
 from typing import Any, LiteralString
 
 import apsw
@@ -74,7 +75,6 @@ class StateHasher:
         self._version = 0
         self._schema: dict[str, str] = {}
         self._sums: dict[str, int] = {}
-        self._encoded: dict[str, bytes] = {}
         self._configuration = (EMPTY_CONFIGURATION, encode_configuration(EMPTY_CONFIGURATION))
         """The configuration in the last digest, and its encoding."""
         self._removed_rows: defaultdict[str, list[Row]] = defaultdict(list)
@@ -103,7 +103,6 @@ class StateHasher:
         """
         self._version = version
         self._schema = self._read_schema()
-        self._encoded.clear()
         self._removed_rows.clear()
         self._added_rows.clear()
         self._scan, self._corruption = None, None
@@ -118,7 +117,7 @@ class StateHasher:
                 )
         else:
             self._sums = {name: self._hash_table(name) for name in self._read_schema()}
-            sums = self._encode()
+            sums = _encode_sums(self._sums)
             self._connection.execute(
                 "INSERT OR REPLACE INTO state_hash VALUES (1, ?, ?, ?, ?)",
                 (position.index, DEFINITION, sums, self._compute_digest(position, sums)),
@@ -136,7 +135,7 @@ class StateHasher:
         schema = self._read_schema()
         for table in self._schema.keys() | schema.keys():
             if self._schema.get(table) != schema.get(table):
-                for by_table in (self._removed_rows, self._added_rows, self._encoded, self._sums):
+                for by_table in (self._removed_rows, self._added_rows, self._sums):
                     by_table.pop(table, None)
                 if table in schema:
                     self._sums[table] = self._hash_table(table)
@@ -151,7 +150,7 @@ class StateHasher:
     def store(self, position: SnapshotMeta) -> None:
         """Writes each table's hash sum. Call it in the transaction of the batch that ends at `position`."""
         self.settle()
-        sums = self._encode()
+        sums = _encode_sums(self._sums)
         self._connection.execute(
             "UPDATE state_hash SET log_index = ?, sums = ?, digest = ?",
             (position.index, sums, self._compute_digest(position, sums)),
@@ -161,7 +160,7 @@ class StateHasher:
         """Stores the current digest as a checkpoint: the state hash at `position`, which other replicas can compare."""
         self.settle()
         checkpoint = StateHash(
-            index=position.index, definition=DEFINITION, digest=self._compute_digest(position, self._encode())
+            index=position.index, definition=DEFINITION, digest=self._compute_digest(position, _encode_sums(self._sums))
         )
         self._connection.execute(
             "INSERT OR REPLACE INTO checkpoints VALUES (?, ?, ?)",
@@ -194,7 +193,6 @@ class StateHasher:
                 self.on_rows(rows)
             for table, changed in rows.items():
                 self._sums[table] = (self._sums.get(table, 0) + sign * rows_hash(changed)) % MODULUS
-                self._encoded.pop(table, None)
                 if self._scan is not None and self._scan.table == table:
                     self._scan.total += sign * rows_hash([row for row in changed if _is_scanned(self._scan, row)])
             rows.clear()
@@ -203,13 +201,6 @@ class StateHasher:
         """Discards the row changes since the last `settle`, which were rolled back."""
         self._removed_rows.clear()
         self._added_rows.clear()
-
-    def _encode(self) -> bytes:
-        """Encodes the sums for storage, reusing the encoding of unchanged tables."""
-        if len(self._encoded) < len(self._sums):
-            for name in self._sums.keys() - self._encoded.keys():
-                self._encoded[name] = _encode(name, self._sums[name])
-        return b"".join(map(self._encoded.__getitem__, sorted(self._encoded)))
 
     # -- the scan -----------------------------------------------------------------------------------------------
 
@@ -237,7 +228,7 @@ class StateHasher:
         self._scanned.clear()
         if database.read_position(self._connection) != position:
             corruption = corruption or "the stored log position is corrupt"
-        sums = self._encode()
+        sums = _encode_sums(self._sums)
         if self._fetch_one("SELECT sums, digest FROM state_hash") != (sums, self._compute_digest(position, sums)):
             corruption = corruption or "the stored state hash is corrupt"
         return Scan(finished=True, rows=0, found=corruption)
@@ -280,10 +271,16 @@ def _is_scanned(scan: _Progress, row: Row) -> bool:
     return scan.last is not None and not scan.order.is_after(row, scan.last)
 
 
-def _encode(name: str, total: int) -> bytes:
-    """Encodes a table's sum as `[length u16][name][sum 32 bytes, little-endian]`. Empty tables are omitted."""
+def _encode_sums(sums: dict[str, int]) -> bytes:
+    """Encodes each table's sum as `[length u16][name][sum 32 bytes, little-endian]`. Empty tables are omitted."""
+    names = sorted(filter(sums.__getitem__, sums))
+    return b"".join([_encode_name(name) + sums[name].to_bytes(SUM_BYTES, "little") for name in names])
+
+
+@cache
+def _encode_name(name: str) -> bytes:
     encoded = name.encode()
-    return _NAME.pack(len(encoded)) + encoded + total.to_bytes(SUM_BYTES, "little") if total else b""
+    return _NAME.pack(len(encoded)) + encoded
 
 
 def _decode_sums(encoded: bytes) -> dict[str, int]:
