@@ -11,7 +11,7 @@ from enum import Enum
 from pathlib import Path
 from typing import Any, Protocol, Self, runtime_checkable
 
-from dwd.base.frozen import frozen
+from dwd.base.frozen import fast_dataclass, frozen
 from dwd.base.ids import GroupId, LogIndex, ReplicaId, Term
 from dwd.raft.core.types import Entry, HardState, SnapshotMeta
 
@@ -129,7 +129,7 @@ class CostlyEntries(Protocol):
         ...
 
 
-@frozen
+@fast_dataclass
 class LogWrite:
     """One group's part of a durable write to the node's shared log.
 
@@ -256,7 +256,7 @@ class CommandBatch(bytes):
         return batch
 
 
-@frozen
+@fast_dataclass
 class Applied:
     """The outcome of a proposal that has been committed, and applied on this node."""
 

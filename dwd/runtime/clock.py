@@ -15,8 +15,7 @@ _UNSYNCHRONIZED_ERROR_MICROSECONDS = 16_000_000
 class SystemClock:
     """Implements `dwd.base.clock.Clock` with the system clocks."""
 
-    def monotonic(self) -> float:
-        return time.monotonic()  # noqa: TID251 - this is where the ban points to
+    monotonic = staticmethod(time.monotonic)  # noqa: TID251 - this is where the ban points to
 
     def unix_ms(self) -> int:
         return time.time_ns() // 1_000_000

@@ -20,7 +20,7 @@ from collections.abc import Callable
 from typing import Protocol
 
 from dwd.base.errors import Conflict, DwError, InvariantViolation
-from dwd.base.frozen import frozen
+from dwd.base.frozen import fast_dataclass, frozen
 from dwd.base.notifications import RequestOrigin
 from dwd.meta.core import idempotency as answers
 from dwd.meta.core import versioning
@@ -76,7 +76,7 @@ It receives `Checkpoint.definition`, which selects how the state is hashed.
 """
 
 
-@frozen
+@fast_dataclass
 class Envelope:
     """A command with the session that sent it.
 

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from dwd.base.frozen import frozen
+from dwd.base.frozen import fast_dataclass
 from dwd.base.ids import JobId, LogIndex, Stamp
 
 
-@frozen
+@fast_dataclass
 class Receipt:
     """Confirms that a command took effect at log index `index` and time `stamp`.
 
@@ -47,7 +47,7 @@ class Receipt:
         return self.count
 
 
-@frozen
+@fast_dataclass
 class BatchReceipt(Receipt):
     """The result of a batch of commands. Only `outcomes`, packed by `dwd.base.byte_lists`, is meaningful."""
 

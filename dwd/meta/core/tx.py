@@ -7,7 +7,7 @@ from contextlib import AbstractContextManager
 from typing import Any, LiteralString, Protocol
 
 from dwd.base.errors import Conflict
-from dwd.base.frozen import frozen
+from dwd.base.frozen import fast_dataclass
 from dwd.base.ids import CONTROL_GROUP, LogIndex, Stamp
 from dwd.base.notifications import RequestOrigin
 from dwd.raft.core.types import EMPTY_CONFIGURATION, Configuration
@@ -60,7 +60,7 @@ class Tx(Reader, Protocol):
         ...
 
 
-@frozen
+@fast_dataclass
 class At:
     """The log position and context of the command being applied."""
 

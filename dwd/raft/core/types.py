@@ -10,7 +10,7 @@ from __future__ import annotations
 from enum import IntEnum
 from typing import NewType
 
-from dwd.base.frozen import frozen
+from dwd.base.frozen import fast_dataclass, frozen
 from dwd.base.ids import LogIndex, NodeId, ReplicaId, Stamp, Term
 
 ProposalId = NewType("ProposalId", int)
@@ -32,7 +32,7 @@ class EntryKind(IntEnum):
     CONFIGURATION = 2
 
 
-@frozen
+@fast_dataclass
 class Entry:
     """A log entry. The leader sets the timestamp `stamp` to max(its clock, the previous entry's timestamp + 1)."""
 
@@ -137,7 +137,7 @@ class HardState:
     commit: LogIndex
 
 
-@frozen
+@fast_dataclass
 class SnapshotMeta:
     """Describes a snapshot that covers the log up to and including `index`."""
 

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import assert_never
 
 from dwd.base.errors import InvariantViolation
-from dwd.base.frozen import frozen
+from dwd.base.frozen import fast_dataclass, frozen
 from dwd.base.ids import GroupId, LogIndex, ReplicaId, Term
 from dwd.base.units import MIB
 from dwd.raft.core.types import EMPTY_HARD_STATE, EMPTY_SNAPSHOT, ZERO_INDEX, ZERO_TERM, HardState, SnapshotMeta
@@ -43,7 +43,7 @@ class Removal:
 Change = LogWrite | Compaction | Removal
 
 
-@frozen
+@fast_dataclass
 class LogNote:
     """The changes that one journal write makes to the groups' log bounds.
 

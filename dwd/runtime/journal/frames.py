@@ -31,7 +31,7 @@ from collections.abc import Sequence
 
 from dwd.base.checksum import crc32c
 from dwd.base.errors import InvariantViolation
-from dwd.base.frozen import frozen
+from dwd.base.frozen import fast_dataclass, frozen
 from dwd.base.units import MIB
 from dwd.runtime.files import Buffer
 
@@ -59,7 +59,7 @@ if FRAME_BYTES_MAX + BATCH_HEADER_BYTES + FRAME_HEADER_BYTES > BATCH_BYTES_MAX:
     raise InvariantViolation("a frame must fit a batch")
 
 
-@frozen
+@fast_dataclass
 class Frame:
     """One record, whose payload is the concatenated `pieces`. The caller defines `kind`, `group` and `replica`."""
 
@@ -69,7 +69,7 @@ class Frame:
     pieces: tuple[Buffer, ...]
 
 
-@frozen
+@fast_dataclass
 class Position:
     """The location and checksum of a frame's payload."""
 
@@ -113,13 +113,9 @@ def pad_to_sector(frames: Sequence[Frame], sector_bytes: int) -> Sequence[Frame]
     return (*frames, Frame(kind=PADDING_KIND, group=0, replica=0, pieces=(bytes(missing - FRAME_HEADER_BYTES),)))
 
 
-def payload_bytes(frame: Frame) -> int:
-    return sum(map(len, frame.pieces))
-
-
 def frame_bytes(frame: Frame) -> int:
     """Returns the frame's size in a batch, including its header."""
-    return FRAME_HEADER_BYTES + payload_bytes(frame)
+    return FRAME_HEADER_BYTES + sum(map(len, frame.pieces))
 
 
 def segment_seed(journal: bytes, segment: int) -> int:

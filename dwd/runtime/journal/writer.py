@@ -130,7 +130,8 @@ class GroupCommitWriter:
     def _check_can_queue(self, frames: Sequence[Frame], size: int) -> None:
         if self._terminal_error is not None:
             raise self._terminal_error
-        if not frames or size > self._batch_bytes_target or any(frame_bytes(f) > FRAME_BYTES_MAX for f in frames):
+        has_huge_frame = size > FRAME_BYTES_MAX and max(map(frame_bytes, frames)) > FRAME_BYTES_MAX
+        if not frames or size > self._batch_bytes_target or has_huge_frame:
             raise InvalidArgument("journal.append_size", f"invalid append size: {len(frames)} frames, {size} bytes")
         if self._queued_bytes + size > self._queue_bytes_max or self._queued_frames + len(frames) > QUEUE_FRAMES_MAX:
             raise Busy("journal.queue_full", f"journal {self._name} has {self._queued_bytes} bytes waiting")

@@ -75,7 +75,7 @@ class Imported:
     marker_headers: bytes = b""
 
 
-@frozen
+@fast_dataclass
 class PutObject:
     """Writes an object, and releases the data that it replaces.
 
@@ -154,7 +154,7 @@ class DropStaged:
     staged: int
 
 
-@frozen
+@fast_dataclass
 class DeleteObject:
     """Deletes an object, and leaves a tombstone in the change feed. Deleting a missing key succeeds.
 
@@ -480,7 +480,7 @@ class LockVersion:
     """
 
 
-@frozen
+@fast_dataclass
 class DescribeObject:
     """Replaces an object's headers if it is unchanged since `seen`. Receipt.version_id is its version ID.
 

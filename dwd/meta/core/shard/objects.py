@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from dwd.base.errors import Conflict, NotFound
-from dwd.base.frozen import fast_dataclass, frozen
+from dwd.base.frozen import fast_dataclass
 from dwd.base.ids import BlockId, LogIndex, Stamp
 from dwd.base.notifications import Event
 from dwd.base.versions import CURRENT, NULL_VERSION, UNLOCKED, Lock, LockMode
@@ -47,7 +47,7 @@ class Present:
     changed: LogIndex
 
 
-@frozen
+@fast_dataclass
 class NewObject:
     """An object row to be written. One of `inline`, `blocks` and `manifest` says where the bytes are."""
 
