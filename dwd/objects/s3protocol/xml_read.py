@@ -73,7 +73,7 @@ _TOKENS = {
 }
 TYPED = frozenset(_BOOLEANS | _INTEGERS | _TOKENS)
 """The elements whose surrounding whitespace is ignored. Other elements, such as keys and tags, keep theirs."""
-_idle_parser: deque[tuple[etree.XMLParser, _TreeBuilder]] = deque(maxlen=1)
+_idle_parser: deque[tuple[Any, _TreeBuilder]] = deque(maxlen=1)
 """The parser of the last well-formed document. Making a parser takes longer than parsing a small document."""
 
 
@@ -120,7 +120,7 @@ def parse_document(data: bytes, root: str = "") -> Work[Element]:
     return element
 
 
-def _create_parser() -> tuple[etree.XMLParser, _TreeBuilder]:
+def _create_parser() -> tuple[Any, _TreeBuilder]:
     tree: Any = _TreeBuilder()  # lxml's own type for it asks for methods that are optional
     parser = etree.XMLParser(
         target=tree,
