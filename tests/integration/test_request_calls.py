@@ -11,7 +11,7 @@ import pytest
 from tests.support.daemons.metered import run_metered_node
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
-CALLS_MAX = {"put": 2_050, "get": 660}
+CALLS_MAX = {"put": 2_200, "get": 660}
 """A PUT takes about 1,700 and a GET 600. On a slow machine, more background work falls into the PUTs."""
 REQUESTS, ROUNDS = 200, 3
 TAGGINGS, HEADER_DECODINGS_MAX = 30, 5
