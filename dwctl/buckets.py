@@ -1,7 +1,5 @@
 """Reads a cluster's buckets page by page."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 lazy from dwctl.client import AdminClient

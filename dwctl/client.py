@@ -3,8 +3,6 @@
 grpc takes a quarter of a second to import, so this module is imported only by commands that talk to a cluster.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import closing, contextmanager, suppress

@@ -3,8 +3,6 @@
 Invariant: a condition whose state is unknown counts as unmet.
 """
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Callable, Mapping

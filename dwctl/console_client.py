@@ -1,7 +1,5 @@
 """Sends the sign-in requests of the OAuth device flow to a node's web console."""
 
-from __future__ import annotations
-
 import json
 import ssl
 from collections.abc import Mapping

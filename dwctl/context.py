@@ -7,8 +7,6 @@ file `NAME.json` under `$XDG_CONFIG_HOME/dwctl/contexts` that points to a cluste
 directory, names the current context. `dwctl context use` and `dwctl dev up` write it.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Iterable, Mapping

@@ -5,8 +5,6 @@ therefore checks all that it can without a connection, so that the error names t
 code 2 for invalid files, and 7 for a certificate that no node would accept.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import time

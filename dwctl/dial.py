@@ -6,8 +6,6 @@ Hazard: each probe must be an RPC, not a subscription to the channel's connectiv
 thread, which prints a traceback if the channel closes between polls. A pending RPC is canceled without any output.
 """
 
-from __future__ import annotations
-
 import time
 from collections import deque
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Implements the generic --dry-run: stops at a command's first change and shows the request it would send."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """Writes files atomically and turns file errors into usage errors."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager

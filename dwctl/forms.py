@@ -1,7 +1,5 @@
 """Formats command results for scripts: as JSON, YAML or CSV, or as the bare values that --quiet prints."""
 
-from __future__ import annotations
-
 import io
 import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -4,8 +4,6 @@ A command that finds faults exits with 1. So does one whose list was cut at a li
 command whose answer lacks what a node, group or region did not tell prints the rest, and then exits with 5.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 

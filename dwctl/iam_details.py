@@ -1,7 +1,5 @@
 """Formats the paths, tags, inline policies and versions of users, roles and policies."""
 
-from __future__ import annotations
-
 lazy from dwd.pb.admin.v1 import admin_pb2
 
 

@@ -1,7 +1,5 @@
 """Lets a command clean up its child processes when it receives a termination signal."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -7,8 +7,6 @@ Hazard: the options must stay in a global variable. New threads do not inherit a
 threads would miss --dry-run and make real changes.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable, Iterator

@@ -7,8 +7,6 @@ changed, another operator made a conflicting change first, or the job was cancel
 the job ID and exits with 0.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """Handles omitted options that keep their stored values."""
 
-from __future__ import annotations
-
 import typer
 
 

@@ -1,7 +1,5 @@
 """Prints long lists of keys as their pages arrive, so that memory does not grow with the list."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 lazy from google.protobuf.message import Message

@@ -3,8 +3,6 @@
 If the polled node fails, another node is used, because operators need the view most while nodes are failing.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager

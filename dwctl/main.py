@@ -1,7 +1,5 @@
 """The command tree of dwctl and the one place where errors become exit codes."""
 
-from __future__ import annotations
-
 from dwd.base.requirements import exit_if_unsupported
 
 exit_if_unsupported()  # before the imports that would fail less clearly

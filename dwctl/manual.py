@@ -3,8 +3,6 @@
 The installed package includes a copy of docs/, so neither a source checkout nor a network is needed.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Iterator

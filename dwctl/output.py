@@ -6,8 +6,6 @@ Invariant: control characters are escaped here before any text reaches a termina
 CSV cells that a spreadsheet would run as formulas, and human-readable text that contains control characters.
 """
 
-from __future__ import annotations
-
 import codecs
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence

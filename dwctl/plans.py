@@ -1,7 +1,5 @@
 """Formats job plans, and explains how a plan differs from the one that was approved."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Sequence

@@ -8,8 +8,6 @@ waits after the handshake. If the server sends its first bytes (HTTP/2 settings)
 closes the connection, it has not.
 """
 
-from __future__ import annotations
-
 import socket
 import ssl
 import tempfile

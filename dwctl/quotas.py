@@ -1,7 +1,5 @@
 """Implements the `quota` command for buckets and users."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

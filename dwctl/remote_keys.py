@@ -3,8 +3,6 @@
 Secrets are never accepted as arguments, because any local user can read those in the process list.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 from collections.abc import Mapping

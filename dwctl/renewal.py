@@ -8,8 +8,6 @@ Invariants:
 * After a failure, automatic renewal is not tried again for RETRY_SECONDS.
 """
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 

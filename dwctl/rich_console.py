@@ -1,7 +1,5 @@
 """Provides a `rich` console that ignores markup and emoji codes, and escapes control characters."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from rich.console import Console, ConsoleOptions, RenderableType

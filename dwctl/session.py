@@ -3,8 +3,6 @@
 grpc and protobuf together take a third of a second to import, so they are imported when a command first connects.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import cache, partial

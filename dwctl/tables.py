@@ -1,7 +1,5 @@
 """Lays out tables to fit the terminal, or as tab-separated lines for pipes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import zip_longest
 

@@ -4,8 +4,6 @@ During a CA rotation, both the old and the new CA are trusted. A node that is ou
 must not make dwctl drop the new one. A CA is therefore kept if it is newer than every CA that the node reports.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 

@@ -5,8 +5,6 @@ also be indented or in an array, as jq and editors leave them. Lines that begin 
 `state` is "range" stands for all versions of the keys from its `key` through its `last_key`.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import sqlite3

@@ -7,8 +7,6 @@ What `put` confirmed is on the disks of two nodes at least, so it outlives a res
 network between the nodes is this process; everything else is what the daemon runs on.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

@@ -8,8 +8,6 @@ No daemon, no metadata group and no network takes part. What a cluster keeps in 
 the layout, the rows of the blocks) lies in DIR/catalogue.json.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

@@ -1,7 +1,5 @@
 """Runs benchmarks one after the other, for `make perf`. One that fails or misses an aim does not stop the rest."""
 
-from __future__ import annotations
-
 import argparse
 import ast
 import os

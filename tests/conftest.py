@@ -2,8 +2,6 @@
 for all integration tests that leave it healthy; log tails of every daemon when such a test fails.
 """
 
-from __future__ import annotations
-
 import gc
 import logging
 import os

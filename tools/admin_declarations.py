@@ -1,7 +1,5 @@
 """Generates what follows from the admin API's services: who may call each method, and dwctl's stubs."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import PurePath
 

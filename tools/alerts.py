@@ -1,7 +1,5 @@
 """Writes the reference of the alerts from the table of rules."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from textwrap import fill
 

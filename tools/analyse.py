@@ -10,8 +10,6 @@ Each finding is excused in one place:
     secrets   by a line in `analysis/harmless.txt`
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

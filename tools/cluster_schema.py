@@ -1,7 +1,5 @@
 """Generates the JSON Schema of cluster files from the kinds of configuration."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -4,8 +4,6 @@ A line in a block of code must parse as a whole. In a sentence, its verb and its
 left out there. Words in capitals, variables of the shell and `…` stand for any value.
 """
 
-from __future__ import annotations
-
 import ast
 import html
 import re

@@ -1,7 +1,5 @@
 """The reference of the commands `dwd` and `dwctl`, read off the commands themselves."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Any

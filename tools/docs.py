@@ -3,8 +3,6 @@
 `--check` fails when that is stale, and when a page names what does not exist or has lines that are too long.
 """
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Finds code that reads a file or standard input without `dwd.base.user_files`."""
 
-from __future__ import annotations
-
 import ast
 from collections.abc import Iterable, Iterator
 

@@ -1,7 +1,5 @@
 """Writes docs/jobs.md: the arguments of every kind of job. `make docs` fails for a kind that is missing here."""
 
-from __future__ import annotations
-
 from dwd.api.plugins.registry import REGISTERED
 
 HEAD = """# Job arguments

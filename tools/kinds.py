@@ -1,7 +1,5 @@
 """Writes docs/configuration.md from the declared kinds."""
 
-from __future__ import annotations
-
 from itertools import groupby
 from textwrap import fill
 

@@ -7,8 +7,6 @@ from wherever it is configured to, and the hashes hold whichever that is. `--run
 needs to run, for images; it asks the installed packages what they need, so the lock must be installed.
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

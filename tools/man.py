@@ -5,8 +5,6 @@
 Source: man(7) and groff_char(7).
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Writes docs/methods.md: the fields that each admin method takes and returns."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from importlib import import_module
 from pkgutil import iter_modules

@@ -1,7 +1,5 @@
 """Writes the reference of all metrics from their declarations."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

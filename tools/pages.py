@@ -4,8 +4,6 @@ It reads the pages directly below `docs/`. Decisions (`docs/adr`) may name what 
 and the links are checked.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterator

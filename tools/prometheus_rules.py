@@ -1,7 +1,5 @@
 """Writes the table of alert rules for Prometheus, whose scrape configuration gives the label `cluster`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Any

@@ -8,8 +8,6 @@ messages do not have it. `dwd/pb/admin/methods.py` holds the methods of the Pyth
 `stubs.py` beside it say who may call each method, and give dwctl its stubs.
 """
 
-from __future__ import annotations
-
 import filecmp
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Writes docs/rights.md from what the features declare."""
 
-from __future__ import annotations
-
 from dwd.api.plugins.access import EVERYBODY, role_name
 from dwd.api.plugins.registry import REGISTERED
 from dwd.meta.core.control.rows import Role

@@ -1,7 +1,5 @@
 """Writes the reference of the cluster's settings from their declarations."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from textwrap import fill
 

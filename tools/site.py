@@ -3,8 +3,6 @@
 The navigation comes from the lists in docs/README.md. Files outside docs/ that a page links to become pages too.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

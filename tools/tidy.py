@@ -3,8 +3,6 @@
 Prints one line for each breach and exits 1 if there is any. Generated code (`dwd/pb`) is exempt from all but the last.
 """
 
-from __future__ import annotations
-
 import ast
 import gc
 import io

@@ -6,8 +6,6 @@ Without packages it updates all. It scans the locks before and after, so that th
 go, come and stay. It works in a tree of its own, changes nothing in yours, and pushes nothing.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import subprocess

@@ -1,7 +1,5 @@
 """Writes the page of versions from the code: series, wire range, formats, gates and migrations."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from textwrap import fill
 

@@ -4,8 +4,6 @@
 backticks and parts of dotted names are not looked at. A string whose line ends in `# stored text` is part of a format.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 import sys

@@ -5,8 +5,6 @@ arguments. The last word is the one being typed, and may be empty. Each line of 
 description.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Any

@@ -3,8 +3,6 @@
 It runs a command, prints a help or manual page, or raises an error that suggests the intended command.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Sequence
 from typing import Any

@@ -3,8 +3,6 @@
 A command that is not listed here is assumed to change the cluster, through `AdminClient.change`.
 """
 
-from __future__ import annotations
-
 READING_WORDS = frozenset(
     {
         "check",

@@ -9,8 +9,6 @@ In the help, the added options come after the command's own options. The excepti
 default value: its options stay at that parameter's position.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import ExitStack
 from dataclasses import dataclass, is_dataclass

@@ -7,8 +7,6 @@ Hazard: this sets a private attribute of typer's parameters. If a new typer vers
 more slowly, and `dwctl.cmdline.spellings` no longer normalizes argument values. Tests detect that.
 """
 
-from __future__ import annotations
-
 import re
 from enum import Enum, EnumType
 from typing import Any

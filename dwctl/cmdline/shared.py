@@ -8,8 +8,6 @@
 The values of these options are not passed to the command. They are stored in the current `Invocation` while it runs.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Iterable, Iterator

@@ -4,8 +4,6 @@ The tables below give the conversion for each parameter. A parameter whose type 
 docs/scripting.md#values-and-files gives the grammar of values.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Mapping
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Suggests the command that the user may have meant after typing an unknown one."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from difflib import get_close_matches
 

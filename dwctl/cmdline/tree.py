@@ -3,8 +3,6 @@
 The classes of the command objects are private to typer, so they are annotated as `Any`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from copy import copy

@@ -9,8 +9,6 @@ The module also parses and formats the value of the --compression option.
 Hazard: the child is forked, which is safe only because grpc has not been imported yet.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

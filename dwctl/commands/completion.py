@@ -1,7 +1,5 @@
 """dwctl completion: prints shell completion scripts, which call `dwctl.cmdline.completer`."""
 
-from __future__ import annotations
-
 from enum import Enum
 from typing import Annotated
 

@@ -3,8 +3,6 @@
 Commands connect to the cluster of the current context by default.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 import tempfile

@@ -1,7 +1,5 @@
 """Lists a bucket and compares files with objects, for both uploads and downloads."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from typing import BinaryIO

@@ -5,8 +5,6 @@ in a hidden partial file in the same directory. The next run resumes large parti
 multipart object are unknown, only the size is checked.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import stat

@@ -4,8 +4,6 @@ The ETag of a single-part object is its MD5. That of a multipart object is the M
 number of parts.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 from collections.abc import Callable, Iterator, Sequence

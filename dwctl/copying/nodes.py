@@ -1,7 +1,5 @@
 """Gives each copy thread its own node connection, and switches nodes when a call fails."""
 
-from __future__ import annotations
-
 import itertools
 import threading
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Tracks the progress of a copy across all its threads."""
 
-from __future__ import annotations
-
 import errno
 import threading
 from collections.abc import Callable, Iterator

@@ -5,8 +5,6 @@ Paths that contain `..` are rejected. So neither an object key like `../x` nor a
 reach a file outside the tree.
 """
 
-from __future__ import annotations
-
 import errno
 import hashlib
 import os

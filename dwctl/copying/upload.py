@@ -4,8 +4,6 @@ Invariants: an object appears whole or not at all, and its ETag must match the b
 changes while it is read is not stored.
 """
 
-from __future__ import annotations
-
 import hashlib
 import mimetypes
 import os

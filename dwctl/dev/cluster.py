@@ -1,7 +1,5 @@
 """Starts a development cluster. Every step is idempotent, so an interrupted `up` can be rerun."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """dwctl dev: starts and stops development clusters, and injects faults into their daemons."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import signal

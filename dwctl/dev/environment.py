@@ -1,7 +1,5 @@
 """dwctl dev env: prints a development cluster's endpoint and access key in the format that an S3 client needs."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from enum import StrEnum

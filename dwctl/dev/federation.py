@@ -4,8 +4,6 @@ The regions are joined through the ordinary admin API, and every step is idempot
 traffic between the regions, so that faults can be injected.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 import time

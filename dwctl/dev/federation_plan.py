@@ -8,8 +8,6 @@ The relay is a process that forwards all traffic between the regions, so that fa
     DIR/_relay/           dwd.toml (routes), links.json (the faults injected into links), dwd.log, dwd.pid
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -7,8 +7,6 @@ DIR/tls/              s3.pem, s3.key: only after `up --tls`
 DIR/n1/ ... nK/       dwd.toml, identity/, data/, dwd.log, dwd.pid
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import os

@@ -1,7 +1,5 @@
 """dwctl dev link: shows the links between development regions and injects faults into them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import asdict, replace
 from itertools import permutations

@@ -5,8 +5,6 @@ the directory's owner can change them. On each connection to its control port, t
 replies with byte counts. A reply therefore means that the rules are in effect.
 """
 
-from __future__ import annotations
-
 import fcntl
 import json
 import socket

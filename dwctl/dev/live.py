@@ -1,7 +1,5 @@
 """Shows the live cluster status of `dwctl dev run`, refreshed every second."""
 
-from __future__ import annotations
-
 import time
 from collections import deque
 from typing import Any

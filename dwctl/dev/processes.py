@@ -1,7 +1,5 @@
 """Starts, signals and waits for development daemons, using PID files and /proc."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -4,8 +4,6 @@ The relay listens on a separate port for each pair of calling region and target 
 without inspecting TLS.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

@@ -1,7 +1,5 @@
 """Selects the directory and the daemons that a `dwctl dev` command applies to."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 

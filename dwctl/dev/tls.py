@@ -1,7 +1,5 @@
 """Creates the self-signed loopback certificate that a development cluster uses for S3 over TLS."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from ipaddress import ip_address
 from time import time

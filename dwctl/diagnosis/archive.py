@@ -3,8 +3,6 @@
 Invariants: the files take at most `bytes_max` before compression; an archive that was not finished is removed.
 """
 
-from __future__ import annotations
-
 import io
 import json
 import os

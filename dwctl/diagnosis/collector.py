@@ -4,8 +4,6 @@ Each node's files are requested through the node that dwctl is connected to. If 
 dwctl connects to the other node directly. The logs of such a partitioned node are often the most useful.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed

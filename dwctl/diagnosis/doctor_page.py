@@ -1,7 +1,5 @@
 """Renders `dwctl doctor` findings, each with its evidence, consequence and remedy."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 

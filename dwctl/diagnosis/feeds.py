@@ -1,7 +1,5 @@
 """Follows the requests or the logs of all nodes, and reports what was missed."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 

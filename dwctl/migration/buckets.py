@@ -8,8 +8,6 @@ Lifecycle rules are translated one by one, so that an unsupported rule does not 
 Invariant: a translated rule never deletes what MinIO would keep, and never deletes anything sooner than MinIO would.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Collection, Iterable, Mapping

@@ -4,8 +4,6 @@ Invariant: no key gets a right that it lacks in MinIO. If a policy with a Deny c
 that policy are disabled.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections import defaultdict

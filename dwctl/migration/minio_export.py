@@ -3,8 +3,6 @@
 Source: MinIO's handlers ExportIAM and ExportBucketMetadataHandler, as of its release of 2025-01-20.
 """
 
-from __future__ import annotations
-
 import json
 import stat
 import zipfile

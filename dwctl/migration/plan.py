@@ -1,7 +1,5 @@
 """Collects the changes that a migration will make, and the items that it cannot migrate."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Callable

@@ -4,8 +4,6 @@ The cluster stores each external S3 server under a name, as a "remote". That nam
 remote can be renamed or pointed at another server.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from dwctl.session import Client

@@ -4,8 +4,6 @@ An import job copies a bucket once, and a mirror job keeps copying its changes. 
 continue if dwctl exits.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 

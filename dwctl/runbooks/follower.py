@@ -3,8 +3,6 @@
 The run's script steps are executed on this machine if the operator allowed scripts.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """Prints runbook runs and their steps: in color on a terminal, and otherwise as plain lines."""
 
-from __future__ import annotations
-
 import json
 import sys
 from textwrap import indent

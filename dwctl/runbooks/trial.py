@@ -1,7 +1,5 @@
 """Tests a runbook on a temporary development cluster, with automatic approvals and prepared answers."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -6,8 +6,6 @@ waiting for conditions.
 Invariant: a call that may change something is never sent twice.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import time

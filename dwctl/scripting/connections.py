@@ -1,7 +1,5 @@
 """Manages the connections of a Python client, which may live for months and be shared by several threads."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Formats numbers as compact table cells, each with a sort value."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from dwctl.tables import COLOURS

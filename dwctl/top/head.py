@@ -1,7 +1,5 @@
 """Renders the header of `dwctl top`: health, traffic, latency, data repair, and problems that need attention."""
 
-from __future__ import annotations
-
 from dwctl.tables import Line
 from dwctl.top import cells
 from dwctl.top.lines import justify_line, width_of_line

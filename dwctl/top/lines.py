@@ -1,7 +1,5 @@
 """Measures, truncates and pads the screen lines of `dwctl top`. A line is a list of (text, style) pairs."""
 
-from __future__ import annotations
-
 from dwctl.tables import Line
 from dwd.base.escaping import escape_invisible
 from dwd.base.terminal import display_width

@@ -3,8 +3,6 @@
 A separate thread polls the cluster, so that the keyboard still works while a node hangs.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections import deque

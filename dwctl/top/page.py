@@ -1,7 +1,5 @@
 """Lays out the header, panels and key hints of `dwctl top` for any screen size."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from dwctl.tables import PADDING, Column, Line, Table, select_visible_columns

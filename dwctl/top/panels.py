@@ -1,7 +1,5 @@
 """Builds the panels of `dwctl top`: their columns, their rows, and the details shown when a row is opened."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial

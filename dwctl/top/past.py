@@ -1,7 +1,5 @@
 """Implements `dwctl top --since`, which summarizes node and S3 activity over a past period from stored metrics."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any
 

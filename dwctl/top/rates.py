@@ -4,8 +4,6 @@ The increase of each node's counters is divided by the increase of that node's o
 skew do not distort the rates.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ Invariant: the terminal is restored whenever dwctl exits or is suspended, except
 Source: ECMA-48, and xterm's "Control Sequences" for the alternate screen and the keys.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import select

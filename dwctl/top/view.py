@@ -1,7 +1,5 @@
 """Holds the view state of `dwctl top` and handles key presses."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 

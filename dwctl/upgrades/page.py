@@ -1,7 +1,5 @@
 """Renders upgrade checks, status and history."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 lazy from rich.console import Group, RenderableType

@@ -1,7 +1,5 @@
 """Follows an upgrade: names its jobs, fetches its status, and adds the next step to its errors."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

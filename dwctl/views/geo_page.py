@@ -1,7 +1,5 @@
 """Builds the tables of `dwctl geo`, which show the state of object replication between regions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from dwctl.tables import Column, Table, table

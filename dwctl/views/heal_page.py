@@ -3,8 +3,6 @@
 The page shows alarms, pending repairs by urgency and by device, and deferred repairs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 lazy from rich.console import Group, RenderableType

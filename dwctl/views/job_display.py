@@ -3,8 +3,6 @@
 Machine-readable output formats show no progress.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Renders the layout, which is the table that assigns data blocks to devices, and the plans that change it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from itertools import groupby
 

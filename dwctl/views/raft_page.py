@@ -5,8 +5,6 @@ table. Only groups that have problems or were requested by number then get a sec
 with 200 groups.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 lazy from rich.console import Group, RenderableType

@@ -1,7 +1,5 @@
 """Renders the cluster's status: a summary, the problems, and tables of nodes, Raft groups and devices."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping
 

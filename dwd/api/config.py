@@ -1,7 +1,5 @@
 """The sections of dwd.toml for the S3 API, the REST API and the console."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from enum import Enum
 from typing import Annotated

@@ -3,8 +3,6 @@
 The extension points of the admin API are in `dwd.api.admin.points`.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from contextlib import AbstractAsyncContextManager

@@ -6,8 +6,6 @@ operator's machine or from a node.
 Source: AWS SDKs and Tools Reference, "Shared config and credentials files", "Environment variables".
 """
 
-from __future__ import annotations
-
 import configparser
 import re
 from collections.abc import Mapping

@@ -3,8 +3,6 @@
 Source: AWS Architecture Blog, "Exponential Backoff And Jitter".
 """
 
-from __future__ import annotations
-
 from dwd.base.clock import Rng
 
 DOUBLINGS_MAX = 64

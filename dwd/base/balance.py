@@ -4,8 +4,6 @@ Source: Karger & Ruhl 2004 and Mitzenmacher 2001 on least-loaded choice; Efraimi
 samples without replacement; Twitter Finagle's "peak EWMA" for the cost in ADAPTIVE (latency times requests in flight).
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from enum import Enum

@@ -3,8 +3,6 @@
 Clouds charge about ten times more for a write or a listing than for a read, so the two are counted separately.
 """
 
-from __future__ import annotations
-
 from dwd.base.limits import BLOCK_BYTES, LIST_PAGE_MAX
 from dwd.base.units import TIB, format_bytes
 

@@ -4,8 +4,6 @@ Object metadata is divided into shards, each of which is a Raft group. A shard s
 blocks. The block store uses that row to find the block's fragments.
 """
 
-from __future__ import annotations
-
 from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, DeviceId, LayoutEpoch
 

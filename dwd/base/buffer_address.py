@@ -1,7 +1,5 @@
 """Gives C functions the addresses of Python's buffers."""
 
-from __future__ import annotations
-
 import ctypes
 
 _PyBuffer = ctypes.c_size_t * 16

@@ -1,7 +1,5 @@
 """Packs a list of byte strings into one: `[count u32][length u32]...[bytes]...`, big-endian."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Sequence
 from itertools import accumulate, pairwise

@@ -7,8 +7,6 @@ Source: ISO/IEC 7812-1 (Luhn digit); PCI DSS 4.0.1, 3.4.1 (at most the issuer's 
 Hazard: about 2 in 100 random 16-digit numbers are mistaken for card numbers.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

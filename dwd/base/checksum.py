@@ -3,8 +3,6 @@
 Large buffers are read in place, by google-crc32c or by the faster routine that `dwd.runtime.isal_library` installs.
 """
 
-from __future__ import annotations
-
 import ctypes
 from collections.abc import Callable, Iterable
 from functools import cache

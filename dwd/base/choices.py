@@ -1,7 +1,5 @@
 """Parses enum values and booleans, ignoring case."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from enum import StrEnum
 

@@ -1,7 +1,5 @@
 """The environment variables that point S3 clients at a cluster."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Mapping
 

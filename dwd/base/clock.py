@@ -1,7 +1,5 @@
 """Defines the interfaces for time and randomness, so that the simulator can control both."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 

@@ -3,8 +3,6 @@
 When two regions write the same key concurrently, the write that loses may be kept under such a key.
 """
 
-from __future__ import annotations
-
 import re
 
 CONFLICT_MARK = ".conflict-"

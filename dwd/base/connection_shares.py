@@ -5,8 +5,6 @@ connections beyond its limit without knowing who calls. The server therefore ref
 before that limit is reached (`dwd.net.rpc.live`), and the child process closes that connection (`Channels.back_off`).
 """
 
-from __future__ import annotations
-
 NO_ROOM = "rpc.too_many_connections"
 """The error code that refuses a connection for bulk data. It is Unavailable, so that other devices are tried."""
 DAEMON_CONNECTIONS = 2

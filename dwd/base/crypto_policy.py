@@ -6,8 +6,6 @@ fails if a file uses an algorithm that ALGORITHMS does not allow in that file.
 Source: NIST SP 800-57 part 1 (sizes and lifetimes of keys), SP 800-52 (TLS), SP 800-140C and D (what FIPS approves).
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 from dwd.base.frozen import frozen

@@ -1,7 +1,5 @@
 """A span of time that recurs every day, such as 22:00-06:00, in UTC."""
 
-from __future__ import annotations
-
 import re
 
 from dwd.base.frozen import frozen

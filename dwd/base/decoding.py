@@ -4,8 +4,6 @@
 guessed, because most bytes are valid in all of them, and a wrong guess would silently change a name or a password.
 """
 
-from __future__ import annotations
-
 import codecs
 import json
 import re

@@ -1,7 +1,5 @@
 """Describes which physical disks a directory depends on."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Set
 

@@ -7,8 +7,6 @@ optional field is null.
 Source: protobuf.dev, "ProtoJSON Format".
 """
 
-from __future__ import annotations
-
 import math
 from base64 import b64encode
 from typing import TYPE_CHECKING, Any

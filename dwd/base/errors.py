@@ -8,8 +8,6 @@ masked, because a message may quote an object key or a tag that contains one.
 the exit codes of dwctl.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import ClassVar
 

@@ -3,8 +3,6 @@
 `docs/scripting.md#escaping-user-text` says how each kind of output is escaped.
 """
 
-from __future__ import annotations
-
 import codecs
 import io
 import json

@@ -7,8 +7,6 @@ A plan uses a nominal `Speed`. Running work calibrates that speed with its measu
 the two costs remains an assumption. That ratio matters only if the remaining objects differ in size from the past ones.
 """
 
-from __future__ import annotations
-
 from dwd.base.frozen import frozen
 
 

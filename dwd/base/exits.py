@@ -1,7 +1,5 @@
 """Maps errors to the exit codes and messages of command-line tools."""
 
-from __future__ import annotations
-
 from enum import IntEnum
 
 from dwd.base import errors

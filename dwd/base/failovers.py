@@ -3,8 +3,6 @@
 The records are stored in the configuration that all regions share (`dwd.base.regions.FederationConfig`).
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 from dwd.base.frozen import frozen

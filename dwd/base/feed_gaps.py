@@ -1,7 +1,5 @@
 """Tells the reader of a trace or a log what it has missed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Protocol
 

@@ -4,8 +4,6 @@ Most of them are raised as Busy, which normally means "try again later". They ke
 its exit code. `is_fixed_limit_error` tells them apart, so that HTTP APIs report a 4xx status and jobs do not retry.
 """
 
-from __future__ import annotations
-
 from dwd.base.errors import Busy, Conflict, DwError
 
 _CODES = frozenset(

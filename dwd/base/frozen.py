@@ -7,14 +7,13 @@ Hazard: an invalid declaration, such as a mutable default, is detected only by `
 calls that for every class. `InitVar`, `KW_ONLY`, `__hash__ = None` and `copy.replace` are not supported.
 """
 
-from __future__ import annotations
-
+from annotationlib import Format, get_annotations
 from collections.abc import Callable, Mapping
 from dataclasses import MISSING, Field, FrozenInstanceError, dataclass, field, fields, is_dataclass
 from enum import Enum
 from functools import cache, partial
 from types import CodeType, FunctionType
-from typing import Any, cast, dataclass_transform, overload
+from typing import Any, ClassVar, cast, dataclass_transform, get_origin, overload
 
 _OPTIONS_BY_MEMBER: Mapping[str, tuple[str, ...]] = {
     "__repr__": ("repr",),
@@ -51,18 +50,19 @@ def fast_dataclass[T](kind: type[T]) -> type[T]:
 
 
 def _rebuild_with_slots[T](kind: type[T], *, kw_only: bool, is_frozen: bool = True) -> type[T]:
-    names = [name for name, annotation in kind.__annotations__.items() if "ClassVar[" not in str(annotation)]
+    annotations = get_annotations(kind, format=Format.FORWARDREF)  # a field may name its own class, or a later one
+    types = {name: one for name, one in annotations.items() if not _is_class_variable(one)}
     body = dict(vars(kind))
     for name in ("__dict__", "__weakref__"):
         body.pop(name, None)
-    defaults = {name: body.pop(name) for name in names if name in body}
-    declaration = _Declaration(names, defaults, kw_only=kw_only, is_frozen=is_frozen)
+    defaults = {name: body.pop(name) for name in types if name in body}
+    declaration = _Declaration(types, defaults, kw_only=kw_only, is_frozen=is_frozen)
     inherited = {slot for base in kind.__mro__[1:] for slot in vars(base).get("__slots__", ())}
     for name in ("__init__", *_OPTIONS_BY_MEMBER):
         if body.get(name) is None:
             body[name] = _DeferredMember(name, declaration)
     body["__declaration__"] = declaration
-    body["__slots__"] = tuple(name for name in names if name not in inherited)
+    body["__slots__"] = tuple(name for name in types if name not in inherited)
     body["__qualname__"] = kind.__qualname__
     if is_frozen:
         body["__setattr__"] = body["__delattr__"] = _refuse_change
@@ -70,14 +70,21 @@ def _rebuild_with_slots[T](kind: type[T], *, kw_only: bool, is_frozen: bool = Tr
     return cast("type[T]", declaration.kind)
 
 
+def _is_class_variable(annotation: object) -> bool:
+    """The annotation is text in a module with `from __future__ import annotations`."""
+    return "ClassVar[" in annotation if isinstance(annotation, str) else get_origin(annotation) is ClassVar
+
+
 class _Declaration:
     """The fields that one class declares itself, and the options of its decorator."""
 
-    __slots__ = ("defaults", "is_frozen", "kind", "kw_only", "names")
+    __slots__ = ("defaults", "is_frozen", "kind", "kw_only", "types")
     kind: type
 
-    def __init__(self, names: list[str], defaults: Mapping[str, object], *, kw_only: bool, is_frozen: bool) -> None:
-        self.names, self.defaults, self.kw_only, self.is_frozen = names, defaults, kw_only, is_frozen
+    def __init__(
+        self, types: dict[str, Any], defaults: Mapping[str, object], *, kw_only: bool, is_frozen: bool
+    ) -> None:
+        self.types, self.defaults, self.kw_only, self.is_frozen = types, defaults, kw_only, is_frozen
 
     def list_fields(self) -> dict[str, Field[Any]]:
         """Returns the fields by name, with inherited ones. Unlike `fields`, it neither builds nor checks a class."""
@@ -87,10 +94,10 @@ class _Declaration:
                 specs |= declaration.list_fields()
             elif "__dataclass_fields__" in vars(base):
                 specs |= {spec.name: spec for spec in fields(base)}
-        for name in self.names:
+        for name, annotation in self.types.items():
             default = self.defaults.get(name, MISSING)
             spec = specs[name] = default if isinstance(default, Field) else cast("Field[Any]", field(default=default))
-            spec.name, spec.type = name, self.kind.__annotations__[name]
+            spec.name, spec.type = name, annotation
             if spec.kw_only is MISSING:
                 spec.kw_only = self.kw_only
         return specs
@@ -99,9 +106,9 @@ class _Declaration:
         """Builds a plain class with the same fields. It has no bases, so it is not listed among their subclasses."""
         kind = self.kind
         inherited = {spec.name: spec for base in kind.__mro__[:0:-1] if is_dataclass(base) for spec in fields(base)}
-        body: dict[str, object] = {name: spec for name, spec in inherited.items() if name not in kind.__annotations__}
+        body: dict[str, object] = {name: spec for name, spec in inherited.items() if name not in self.types}
         body |= self.defaults
-        body["__annotations__"] = {name: spec.type for name, spec in inherited.items()} | kind.__annotations__
+        body["__annotations__"] = {name: spec.type for name, spec in inherited.items()} | self.types
         # Without a docstring, `dataclass` would take the time to write one.
         body |= {"__module__": kind.__module__, "__qualname__": kind.__qualname__, "__doc__": kind.__name__}
         return type(kind.__name__, (), body)

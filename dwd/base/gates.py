@@ -7,8 +7,6 @@ Only the state machines use gates up to 22, to replay old logs. All other code m
 Invariant: the number of a gate never changes once it is released.
 """
 
-from __future__ import annotations
-
 DESCRIPTIONS: dict[int, list[str]] = {}
 """What each active version enables. docs/versions.md is generated from it."""
 

@@ -9,8 +9,6 @@ format 1 can read all other objects. From active version 21 on, format 1 may als
 writer (`dwd.base.writers`).
 """
 
-from __future__ import annotations
-
 import json
 from typing import Any, NamedTuple
 

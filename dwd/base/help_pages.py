@@ -3,8 +3,6 @@
 Commands are annotated as `Any` here, because typer keeps their classes private.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """Renders a command's help page as the text of `--help`, for a terminal of any width."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from textwrap import wrap
 

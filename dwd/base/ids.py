@@ -4,8 +4,6 @@ Node, group, replica and device IDs are unique across regions. They are 63-bit i
 64-bit integers. People see node and device IDs as 16 hex digits.
 """
 
-from __future__ import annotations
-
 import re
 from typing import NewType
 

@@ -4,8 +4,6 @@ The supervisor is the process that starts the daemon and switches it between rel
 during upgrades.
 """
 
-from __future__ import annotations
-
 from dwd.base.frozen import frozen
 from dwd.base.releases import Release, Series
 

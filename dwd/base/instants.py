@@ -1,7 +1,5 @@
 """Parses user-entered times. docs/scripting.md#values-and-files gives the grammar."""
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from datetime import UTC, datetime

@@ -7,8 +7,6 @@ checks, the job could do something that was never checked. So call `normalize_ar
 only `normalize_values` is safe, because it leaves booleans unchanged.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from functools import partial
 

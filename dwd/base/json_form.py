@@ -1,7 +1,5 @@
 """Converts dataclasses to and from JSON, for stored records and the saved progress of jobs. Bytes become hex."""
 
-from __future__ import annotations
-
 from functools import cache
 from typing import Any, cast
 

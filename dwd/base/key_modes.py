@@ -1,7 +1,5 @@
 """Decides whether the mode of a key file is acceptable, for the daemon and dwctl alike."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 ALLOW_READABLE_KEYS = "DWD_ALLOW_READABLE_KEYS"

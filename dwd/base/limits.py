@@ -1,7 +1,5 @@
 """Limits that several packages share. A limit used by only one package is defined there."""
 
-from __future__ import annotations
-
 from dwd.base.errors import InvariantViolation
 from dwd.base.units import GIB, KIB, MIB, TIB
 

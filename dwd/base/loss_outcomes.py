@@ -1,7 +1,5 @@
 """Gives the words for the outcome of a loss, so that dwctl and the console use the same ones."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Protocol
 

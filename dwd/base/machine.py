@@ -4,8 +4,6 @@ Hazard: a `Listener` is sent as JSON between nodes, which may run different rele
 and give each new field a default.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 from dwd.base.frozen import frozen

@@ -1,7 +1,5 @@
 """Converts links to manual pages into `dwctl help` commands."""
 
-from __future__ import annotations
-
 _REFERENCE = "alerts commands configuration jobs limits methods metrics performance rights settings sql-tables versions"
 _NO_TASKS = {
     f"{name}.md" for name in (*_REFERENCE.split(), "README", "architecture", "development", "tour", "tutorial")

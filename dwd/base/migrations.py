@@ -4,8 +4,6 @@ Invariant: a released migration never changes. To enforce this, each applied mig
 node refuses to continue if a recorded checksum differs from the one that its own code has for that migration.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Sequence

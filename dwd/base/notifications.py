@@ -6,8 +6,6 @@ written as arn:dwd:webhook:::NAME. A path may follow the name, as in NAME/hooks/
 Source: AWS PutBucketNotificationConfiguration, "Event notification types and destinations".
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

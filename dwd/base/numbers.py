@@ -4,8 +4,6 @@ Hazard: do not limit the number of digits. AWS SDK for Java 1 sends `bytes=5-922
 and other clients pad with zeros. A limit would reject or ignore such numbers.
 """
 
-from __future__ import annotations
-
 NUMBER_MAX = 2**63 - 1
 """The value to which larger numbers are clamped. It exceeds every real quantity, so comparisons are unaffected."""
 

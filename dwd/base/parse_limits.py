@@ -3,8 +3,6 @@
 A value of two bytes takes about a hundred once it is parsed, and over a thousand once pydantic has described its error.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:

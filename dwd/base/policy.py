@@ -3,8 +3,6 @@
 A profile is a replication or erasure-coding scheme, such as "rs-4-2".
 """
 
-from __future__ import annotations
-
 from enum import IntEnum, StrEnum
 
 from dwd.base.frozen import frozen

@@ -4,8 +4,6 @@ Never store or send the text as typed, so that a new spelling needs no gate. Pas
 the result of `normalize_rate` or `normalize_duration`.
 """
 
-from __future__ import annotations
-
 import re
 from fractions import Fraction
 from functools import lru_cache

@@ -4,8 +4,6 @@ Invariant: no pattern removes a quotation mark or part of an escape, so JSON sta
 Hazard: a secret with an unknown format and an unrecognized name is not redacted.
 """
 
-from __future__ import annotations
-
 import re
 
 REDACTED = "[redacted]"

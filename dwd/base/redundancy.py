@@ -1,7 +1,5 @@
 """Describes data that intentionally has no redundancy, for dwctl and the console."""
 
-from __future__ import annotations
-
 from dwd.base.units import counted
 
 

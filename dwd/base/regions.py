@@ -1,7 +1,5 @@
 """Types that describe a federation: a set of clusters, called regions, that replicate data to each other."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import field
 from enum import IntEnum

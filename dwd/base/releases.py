@@ -9,8 +9,6 @@ with finalization, which raises the active version and so enables new formats. A
 needs no finalization. docs/versions.md is generated from `SERIES`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Validates and redacts free-text remarks, such as the reason for a change or a review note."""
 
-from __future__ import annotations
-
 import re
 
 from dwd.base.card_numbers import mask_card_numbers

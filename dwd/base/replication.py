@@ -4,8 +4,6 @@ The control Raft group, which holds cluster-wide state, stores the settings as J
 region.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import asdict, replace
 from enum import StrEnum

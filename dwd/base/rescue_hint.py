@@ -1,7 +1,5 @@
 """Says how to get an operator's certificate after a quorum loss. Messages that advise a recovery include this text."""
 
-from __future__ import annotations
-
 CONFIG_OPTION = "--config /etc/dwd/dwd.toml"
 """Where the packages, the image and docs/install.md keep a node's settings. `dwd` does not look there itself."""
 ISSUE_COMMAND = f"dwd operator-issue rescue --role admin --out rescue {CONFIG_OPTION}"

@@ -7,8 +7,6 @@ Hazard: the check alone leaves a race. The write that follows must depend on the
 `SetBucketDocument.replaces` or `IamEdit.expected`.
 """
 
-from __future__ import annotations
-
 from hashlib import sha256
 
 from dwd.base.errors import Conflict

@@ -1,7 +1,5 @@
 """Resolves an ID that a user typed, either in full or shortened to a unique prefix."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from dwd.base.errors import InvalidArgument, NotFound

@@ -3,8 +3,6 @@
 `dwd.base.formats.audit.verifier` has its own copy of this code, because it must run as a single standalone file.
 """
 
-from __future__ import annotations
-
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 

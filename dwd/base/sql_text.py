@@ -9,8 +9,6 @@ Hazard: quoting prevents SQL injection, but does not check that the caller may u
 name that a caller supplies in the catalog first.
 """
 
-from __future__ import annotations
-
 import re
 
 from dwd.base.errors import InvalidArgument

@@ -1,7 +1,5 @@
 """Maps job step names to display titles. The names themselves are stored in plans and read by programs."""
 
-from __future__ import annotations
-
 _TITLES = {
     "choose the instant": "select the restore point",
     "discard what is paused": "discard paused items",

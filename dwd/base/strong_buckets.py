@@ -3,8 +3,6 @@
 This is part of the configuration that all regions share (`dwd.base.regions.FederationConfig`).
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
 
 from dwd.base.errors import InvalidArgument, Unavailable

@@ -1,7 +1,5 @@
 """Builds event subjects. A subject has the form KIND/NAME, and says what a cluster event is about."""
 
-from __future__ import annotations
-
 from dwd.base.ids import hex_id, job_name
 
 

@@ -3,8 +3,6 @@
 Source: no-color.org for NO_COLOR; ECMA-48, section 8.3.117, for the codes of colours.
 """
 
-from __future__ import annotations
-
 import os
 from textwrap import wrap
 from typing import TextIO

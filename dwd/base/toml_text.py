@@ -1,7 +1,5 @@
 """Parses TOML that a person wrote."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 from typing import Any

@@ -1,7 +1,5 @@
 """Finds the local bucket in the arguments of an import, copy or mirror job, for both dwctl and the admin API."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 

@@ -1,7 +1,5 @@
 """Estimates the trend of a series of samples, for forecasts."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from statistics import linear_regression
 

@@ -1,7 +1,5 @@
 """Defines units and formats sizes, counts and times. `quantities` and `instants` parse them."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Iterable

@@ -6,8 +6,6 @@ All 32 digits are random if the cluster is not part of a multi-region federation
 the ID.
 """
 
-from __future__ import annotations
-
 import re
 
 from dwd.base.regions import Federation, Region

@@ -6,8 +6,6 @@ Every function raises OSError. Its `strerror` says what is wrong and what to do,
 path. Callers add their own error code.
 """
 
-from __future__ import annotations
-
 import errno
 import io
 import re

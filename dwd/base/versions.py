@@ -5,8 +5,6 @@ a metadata shard's Raft log has a higher timestamp than the one before. No real 
 numbers have special meanings, such as CURRENT.
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
 
 from dwd.base.frozen import frozen

@@ -4,8 +4,6 @@ An error is sent as a JSON object with the fields kind, code, message, hint and 
 METADATA_BYTES_MAX, so that it always fits in HTTP/2 headers.
 """
 
-from __future__ import annotations
-
 import json
 
 from dwd.base.errors import KINDS, DwError

@@ -4,8 +4,6 @@ A `Work` is a generator that yields after each step and returns its result. `dwd
 loop, and `run_to_completion` runs it synchronously.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterable
 from itertools import batched
 

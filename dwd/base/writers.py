@@ -6,8 +6,6 @@ the headers to other regions and into backups. Earlier releases ignore it, and n
 Invariant: a client cannot forge the field. Metadata and tags have only strings as values, never arrays.
 """
 
-from __future__ import annotations
-
 import json
 from functools import lru_cache
 from typing import NamedTuple

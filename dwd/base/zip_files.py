@@ -4,8 +4,6 @@ Hazard: `zipfile` loads an archive's whole directory, and unpacks bzip2 and LZMA
 if `read` is given a size.
 """
 
-from __future__ import annotations
-
 import io
 import zipfile
 from collections.abc import Iterator

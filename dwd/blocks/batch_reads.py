@@ -8,8 +8,6 @@ The caller bounds the memory, because all blocks of a batch are held at once. Th
 `create_repair_reader`, so that the duration of a batch does not count as a latency of clients.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from dwd.base.blocks import Owner, StoredBlock

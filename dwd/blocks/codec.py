@@ -8,8 +8,6 @@ This module verifies no checksums. Callers verify each page when they read a fra
 decoding. Encoding 4 MiB as 4+2 takes under 1 ms, which is about the cost of handing the work to a thread.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from dwd.base.errors import InvariantViolation

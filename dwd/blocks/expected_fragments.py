@@ -1,7 +1,5 @@
 """Derives from a block's metadata row where its fragments are, and what their headers must say."""
 
-from __future__ import annotations
-
 from dwd.base.blocks import StoredBlock
 from dwd.base.errors import Unavailable
 from dwd.base.ids import DeviceId

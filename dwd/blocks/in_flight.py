@@ -1,7 +1,5 @@
 """Tracks the concurrent fragment requests of one block, so that the caller can wait for any or all of them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 

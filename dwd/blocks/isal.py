@@ -10,8 +10,6 @@ Source: ISA-L erasure_code.h; Bloemer et al. 1995.
 Hazard: ISA-L does no bounds checking, so this module checks buffer lengths before it calls the library.
 """
 
-from __future__ import annotations
-
 import ctypes
 import sys
 from collections.abc import Mapping, Sequence

@@ -11,8 +11,6 @@ Otherwise a device that always loses this race would have no samples, and would 
 Source: hedging after a high percentile: Dean & Barroso 2013, "The Tail at Scale".
 """
 
-from __future__ import annotations
-
 import math
 import statistics
 from collections import deque

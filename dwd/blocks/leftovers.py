@@ -3,8 +3,6 @@
 A write leaves such fragments on devices if it fails, or if it gives up on a slow device and uses another.
 """
 
-from __future__ import annotations
-
 from collections import deque
 
 from dwd.base.ids import DeviceId

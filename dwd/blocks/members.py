@@ -4,8 +4,6 @@ Every read is verified against the checksums of the fragment pages that it touch
 verifies the member's own checksum.
 """
 
-from __future__ import annotations
-
 from dwd.base.blocks import BundleMember, Owner, StoredBlock
 from dwd.base.checksum import crc32c
 from dwd.base.errors import Corrupt

@@ -1,7 +1,5 @@
 """The block store interface that `dwd.objects` uses."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Protocol
 

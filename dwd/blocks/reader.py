@@ -7,8 +7,6 @@ are tried last, and one small probe per second detects their recovery. The balan
 devices. Missing and corrupt fragments are reported to repair.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The block store's interface to remote tiers: other S3 servers that store the blocks of some storage classes."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Protocol
 

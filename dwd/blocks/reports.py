@@ -3,8 +3,6 @@
 Losing a report loses no data, because a scan of the metadata finds the same damage. Reports only speed up repair.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 from dwd.base.blocks import Owner, StoredBlock

@@ -1,7 +1,5 @@
 """Encodes blocks, reads and writes their fragments, and reports damage to repair."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace

@@ -5,8 +5,6 @@ restart with a scheme of fewer fragments. The fault is remembered briefly, so th
 that would fail.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import Enum
 

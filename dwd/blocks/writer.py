@@ -16,8 +16,6 @@ Invariants: no device has two fragments of one block. Every acknowledged block s
 `Leftovers`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Records when the cluster's keyring was last rotated, so that the age of keys can be checked against policy."""
 
-from __future__ import annotations
-
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict
 from dwd.base.frozen import frozen

@@ -1,7 +1,5 @@
 """Defines the context through which features access their node."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from collections.abc import Callable, Sequence

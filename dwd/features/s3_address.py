@@ -1,7 +1,5 @@
 """Finds the address at which a node reaches its own S3 listener."""
 
-from __future__ import annotations
-
 import asyncio
 
 from dwd.base.errors import Unavailable

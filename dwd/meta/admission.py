@@ -1,7 +1,5 @@
 """Rejects invalid commands before they enter a Raft log, where they would stop every replica."""
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 import types

@@ -12,8 +12,6 @@ Invariants:
 Hazard: a change that is refused or queued again shows up in a long backlog only with the next complete count.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field, replace

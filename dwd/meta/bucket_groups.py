@@ -1,7 +1,5 @@
 """Keeps the names of all buckets grouped by one of their properties, and regroups only the buckets that change."""
 
-from __future__ import annotations
-
 from bisect import bisect_left, insort
 from collections.abc import Callable, Hashable, Mapping
 

@@ -5,8 +5,6 @@ know the new epoch, they reject writes that are based on the old settings. A cha
 group has already applied it, the shards are still notified again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Protocol
 

@@ -3,8 +3,6 @@
 Each stored block has one row in its shard's database.
 """
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from dwd.base.blocks import StoredBlock

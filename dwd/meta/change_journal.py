@@ -6,8 +6,6 @@ the names that changed. The journal is in memory and bounded, so a reader must b
 Invariant: a name is in the journal only after its change has been committed.
 """
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from collections.abc import Iterable, Mapping
 from enum import Enum

@@ -6,8 +6,6 @@ log. A group's active version is the version of the schema and commands that all
 Each `deadline` is an absolute time, in the seconds that the client's `Clock.monotonic` returns.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import suppress

@@ -5,8 +5,6 @@ mismatch. A test builds all plans. NewTypes are plain on the wire, tuples are re
 optional field.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import types
 import typing

@@ -3,8 +3,6 @@
 `dwd.node.metadata_copy` maintains that copy.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from dwd.base.clock import Clock

@@ -18,8 +18,6 @@ deletes the bucket. An error from either kind undoes the deletion.
   command that removes it stores. The records are stored earlier if unfinished uploads must be aborted.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress

@@ -4,8 +4,6 @@ The buckets are divided into pages by name. For each page that was read, a Bloom
 search can pass it over. A change of a bucket discards the filter of its page.
 """
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Container, Iterable, Iterator

@@ -3,8 +3,6 @@
 Use it for events that no other command records as a side effect.
 """
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from dwd.base.errors import Conflict

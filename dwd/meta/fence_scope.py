@@ -6,8 +6,6 @@ Hazard: tasks started inside the block also use the token until the block ends. 
 callers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar

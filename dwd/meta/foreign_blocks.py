@@ -4,8 +4,6 @@ This happens when objects share a block, and a split puts their keys in differen
 `dwd.meta.core.shard.resharding.foreign`.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace

@@ -13,8 +13,6 @@ Hazard: the monotonic clock may stop while a machine is suspended, which would m
 confirmation therefore also expires by the wall clock. If the wall clock jumps, that only causes one extra confirmation.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

@@ -5,8 +5,6 @@ Checking a group for work takes a linearizable read, which wakes the group from 
 locally, without waking the group.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 from dwd.base.ids import GroupId, LogIndex

@@ -1,7 +1,5 @@
 """Reports the Raft groups that this node leads, and the nodes that could take over each one, for leader balancing."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from dwd.base.errors import NotFound

@@ -1,7 +1,5 @@
 """Builds listing pages by querying a bucket's shards in key order."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import replace
 from typing import Protocol

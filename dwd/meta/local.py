@@ -1,7 +1,5 @@
 """Runs proposals and queries on this node's replicas, for the local client and for forwarded requests."""
 
-from __future__ import annotations
-
 from typing import Any, Protocol, cast
 
 from dwd.base.byte_lists import pack_list

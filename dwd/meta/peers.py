@@ -1,7 +1,5 @@
 """Defines the interface for sending proposals and queries to other nodes. `dwd.meta.rpc` implements it with gRPC."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from dwd.base.ids import GroupId, NodeId

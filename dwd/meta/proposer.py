@@ -5,8 +5,6 @@ Each process registers its own session with each group.
 Source: Ongaro's thesis, section 6.3.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """Detects quorum loss, so that a stopping process does not wait for requests that cannot finish."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Scans a range of keys over all shards that hold it, a page at a time. A shard may split between two pages."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from dataclasses import replace
 from operator import attrgetter

@@ -4,8 +4,6 @@ Hazard: a record may be read by another release than the one that wrote it. A st
 fields, and each new field needs a default.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import AsyncIterator, Awaitable, Callable

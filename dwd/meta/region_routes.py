@@ -8,8 +8,6 @@
 they are available after a restart, and while the other region is unreachable.
 """
 
-from __future__ import annotations
-
 from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId, RegionId, hex_id
 from dwd.base.json_form import from_json

@@ -3,8 +3,6 @@
 Invariant: the answer errs only by including too much. `dwd.features.backup.restore.gaps` decides about each key.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """Routes proposals and queries to a Raft group's leader, and retries when the leader changes or fails."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator
 from contextlib import suppress

@@ -4,8 +4,6 @@ The notice is the setting set-aside.NODE of the control group, and its value is 
 no node removes orphan fragments, because those changes may need them.
 """
 
-from __future__ import annotations
-
 from dwd.base.ids import NodeId, hex_id
 from dwd.meta.core.control.queries import Topology
 

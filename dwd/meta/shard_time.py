@@ -5,8 +5,6 @@ block is safe to delete once every shard's time is too late to accept it. Unlike
 back.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from dwd.base.ids import GroupId, Stamp, stamp_ms

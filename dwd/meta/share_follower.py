@@ -10,8 +10,6 @@ Hazard: a scan does not show a bucket that has left both the shard and the contr
 a bucket must `repeat` it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import asynccontextmanager

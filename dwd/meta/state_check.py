@@ -5,8 +5,6 @@ a replica ID as well as its Raft group. If that replica has since been replaced,
 replica.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Protocol
 

@@ -1,7 +1,5 @@
 """Reads the storage usage of buckets across all shards."""
 
-from __future__ import annotations
-
 import asyncio
 from bisect import bisect_right
 from collections.abc import AsyncIterator, Collection, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Caches values read from the control Raft group until the underlying data changes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable
 
 CACHED_MAX = 10_000

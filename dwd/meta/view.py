@@ -3,8 +3,6 @@
 Hazard: a disconnected node never learns of revoked keys, so authentication must also check `dwd.meta.freshness`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from bisect import bisect_right

@@ -1,7 +1,5 @@
 """Hands the votes of a stopping node to its metadata mirror, so that the other of two nodes keeps serving."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection
 from contextlib import suppress

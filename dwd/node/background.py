@@ -1,7 +1,5 @@
 """Builds a node's block store, and builds and starts all its background workers."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import AsyncExitStack, asynccontextmanager

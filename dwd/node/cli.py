@@ -3,8 +3,6 @@
 Modules that are slow to import are imported inside the command that needs them.
 """
 
-from __future__ import annotations
-
 from dwd.base.requirements import exit_if_unsupported, print_dependency_warnings
 
 exit_if_unsupported()  # before the imports that would fail less clearly

@@ -1,7 +1,5 @@
 """Connects a process to the OpenTelemetry collector that its settings name."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

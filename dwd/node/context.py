@@ -1,7 +1,5 @@
 """The dependencies that all parts of a node share: settings, identity, clock, randomness, files and the data lock."""
 
-from __future__ import annotations
-
 import resource
 from collections.abc import Callable
 from dataclasses import field

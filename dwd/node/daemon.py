@@ -11,8 +11,6 @@ If a component fails to start, the components already started are stopped in rev
 failed fsync or a broken invariant, sets `failure` and requests a shutdown of the whole node.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """Collects the parts of a node that the admin API and the features (plugins) work with."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import AsyncExitStack
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """Runs the features (plugins) on a node. A job kind or a worker is loaded when it first has something to do."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from functools import partial

@@ -1,7 +1,5 @@
 """Describes this node's settings for diagnostics, and finds the fast paths that its platform lacks."""
 
-from __future__ import annotations
-
 import os
 import socket
 from functools import cache

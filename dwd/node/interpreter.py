@@ -1,7 +1,5 @@
 """Sets up one of a node's processes: the daemon, a gateway worker (which serves S3) or a device process."""
 
-from __future__ import annotations
-
 import encodings.idna  # noqa: F401 - resolving a name needs it, perhaps when no file can be opened any more
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Builds the job kinds of the storage system itself. `built_in` declares them."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from dwd.api.admin.reservations import list_reservations

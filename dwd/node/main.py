@@ -4,8 +4,6 @@ Importing this module imports all the code that a start needs. `dwd run --standb
 the previous daemon still runs.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import os

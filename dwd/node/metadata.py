@@ -1,7 +1,5 @@
 """Builds a node's Raft host, metadata databases, metadata client and audit log."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager

@@ -1,7 +1,5 @@
 """Connects the monitor of the metadata disk to the parts of a node that use the disk."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial

@@ -1,7 +1,5 @@
 """Connects this node to its peers: outgoing channels, one gRPC server, and the membership that authorizes both."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
 from functools import partial

@@ -1,7 +1,5 @@
 """Creates the workers for lifecycle rules, storage class transitions and webhook notifications."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Sets up the object API that a node's listeners and jobs share."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 

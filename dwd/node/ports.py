@@ -4,8 +4,6 @@ The defaults use the real disks, clock and network. `dwd.testing.daemon` replace
 clocks and network partitions.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import field

@@ -5,8 +5,6 @@ joins one. The workers start when the first federation configuration reaches the
 cluster-wide state.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager

@@ -10,8 +10,6 @@
 Invariant: dwd never deletes these files. They may be the last copy of a group.
 """
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from contextlib import AsyncExitStack, closing

@@ -5,8 +5,6 @@ byte back. Supervisors of earlier releases rely on this protocol and on the opti
 change.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 

@@ -4,8 +4,6 @@ In that state, background workers can sleep until something changes. In any othe
 a timeout can expire without any change that would wake them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from dwd.base.ids import CONTROL_GROUP, GroupId

@@ -1,7 +1,5 @@
 """Opens and closes what this node keeps on disk: the Raft log and the devices."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Adds to this node's status which disks its directories are on, and which keys and metadata copies it has."""
 
-from __future__ import annotations
-
 import math
 from pathlib import Path
 from typing import Any

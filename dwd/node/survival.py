@@ -1,7 +1,5 @@
 """Builds the components that assess fault tolerance and run failovers within the region."""
 
-from __future__ import annotations
-
 from dwd.api.admin.context import SurvivalContext
 from dwd.base.admission import Admission
 from dwd.cluster.decommission.gather import Survey

@@ -1,7 +1,5 @@
 """Defines the interface through which gateways read and change the access settings of buckets and objects."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from typing import Protocol
 

@@ -1,7 +1,5 @@
 """Caches each bucket's parsed access rules until its policy, ACL, ownership or public access block changes."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 

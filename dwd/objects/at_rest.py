@@ -8,8 +8,6 @@ Invariant: once a request to enable a bucket's encryption is acknowledged, every
 began under the old setting is refused.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import lru_cache

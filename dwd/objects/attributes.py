@@ -1,7 +1,5 @@
 """Implements GetObjectAttributes, which returns an object's metadata and parts."""
 
-from __future__ import annotations
-
 from dwd.meta.core.shard.queries import GetObjectParts, ObjectAnswer
 from dwd.objects.access.actions import Action
 from dwd.objects.at_rest import check_customer_key

@@ -1,7 +1,5 @@
 """Determines the writer that a new version, a delete marker or a change to a bucket's settings records."""
 
-from __future__ import annotations
-
 from dwd.base.ids import JobId, job_name
 from dwd.base.versions import Versioning
 from dwd.base.writers import ANONYMOUS, CLUSTER, Writer, add_writer

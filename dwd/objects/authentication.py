@@ -1,7 +1,5 @@
 """Defines how gateways look up access keys."""
 
-from __future__ import annotations
-
 from dataclasses import field
 from typing import Protocol
 

@@ -5,8 +5,6 @@ policy but `_own-buckets`, the bucket has none, and no object can have another o
 decides. The rights of cluster operators are in `dwd.api.plugins.access`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Wraps in-memory data as an upload body."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator
 
 from dwd.base.units import KIB

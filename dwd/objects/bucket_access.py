@@ -6,8 +6,6 @@ visible on this node when the call returns, and on other nodes once it replicate
 Invariant: a public access block that was lifted for a public policy is on again once the policy is not public.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Lists the buckets that a caller owns or was granted access to. A grant to every user does not count."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import AsyncIterator, Mapping

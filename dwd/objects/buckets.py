@@ -5,8 +5,6 @@ relax these defaults. The relaxed settings are stored after the bucket is create
 restrictive than requested, never less.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from contextvars import ContextVar

@@ -1,7 +1,5 @@
 """Computes checksums that the client did not send."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 from collections.abc import AsyncGenerator

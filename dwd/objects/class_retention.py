@@ -9,8 +9,6 @@ that was built before the change. A node that has not yet seen a new hold theref
 hold.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.base.errors import PermissionDenied, Unavailable

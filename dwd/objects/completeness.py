@@ -8,8 +8,6 @@ Invariant: an answer is read after the check that vouches for it. Otherwise a re
 two, and the answer would lack it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 from dwd.base.errors import Unavailable

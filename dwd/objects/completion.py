@@ -3,8 +3,6 @@
 An upload has up to 10,000 parts, whose CRCs are combined one by one, so the work yields periodically.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from itertools import pairwise
 

@@ -1,7 +1,5 @@
 """Commits a write. In a federation, the bucket's deciding region must first permit a conditional one."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from dataclasses import replace
 

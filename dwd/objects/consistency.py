@@ -10,8 +10,6 @@ Invariant: `end_write` is called after the commit, and outside of `Upload.commit
 blocks on failure. Otherwise, a failure of `end_write` could discard the blocks of a committed object.
 """
 
-from __future__ import annotations
-
 from dwd.base.errors import Conflict, InvalidArgument, Unavailable
 from dwd.base.regions import Federation
 from dwd.base.replication import Consistency, Replication, RpoGuard, parse_consistency

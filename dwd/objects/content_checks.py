@@ -5,8 +5,6 @@ a write that is based on outdated bucket settings. The request then rereads the 
 changed.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
 

@@ -1,7 +1,5 @@
 """Provides the dependencies that object operations share, and helpers to look up buckets and commit metadata."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 from concurrent.futures import Executor

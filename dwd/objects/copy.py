@@ -6,8 +6,6 @@ class. For small objects, and whenever blocks cannot be shared, the data is writ
 A copied part can refer to byte ranges of its source's blocks, so that no byte is written (ADR 0053).
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import AsyncGenerator, Callable

@@ -1,7 +1,5 @@
 """Looks up access keys and sessions in this node's replica of the control Raft group, without a network call."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import UTC, datetime
 

@@ -3,8 +3,6 @@
 Invariant: an entry is reported only if its blocks were the same before and after the devices were asked.
 """
 
-from __future__ import annotations
-
 from dwd.base.errors import Busy, NotFound
 from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp

@@ -7,8 +7,6 @@ Invariant: a version is reported only if its row was the same before and after t
 moved or deleted meanwhile is therefore not mistaken for a lost one.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
 from dataclasses import field

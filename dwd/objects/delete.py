@@ -1,7 +1,5 @@
 """Deletes an object, either unconditionally or only if it matches the client's conditions."""
 
-from __future__ import annotations
-
 from dwd.base.errors import Conflict, InvalidArgument, NotFound, Unavailable
 from dwd.base.versions import CURRENT, Versioning
 from dwd.base.writers import add_writer

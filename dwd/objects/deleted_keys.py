@@ -5,8 +5,6 @@ re-encrypts all such fields, so the key stays readable. `dwd.features.backup.cap
 the keys are retained.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from dwd.base.clock import Clock

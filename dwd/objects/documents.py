@@ -4,8 +4,6 @@ Each setting is one document, and its `kind` says which setting it is. The docum
 which is the Raft group for cluster-wide state.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager, suppress
 from hashlib import sha256

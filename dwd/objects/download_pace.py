@@ -7,8 +7,6 @@ The code that writes the response measures the speed, and the object reader choo
 `DownloadPace` through a context variable, because several generators may lie between them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextvars import ContextVar
 

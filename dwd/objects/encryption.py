@@ -1,7 +1,5 @@
 """Defines the server-side encryption options of requests and responses."""
 
-from __future__ import annotations
-
 from dataclasses import field
 from enum import Enum
 

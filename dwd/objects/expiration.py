@@ -1,7 +1,5 @@
 """Computes the expiration date that clients are shown for an object, and predicts that of a restored one."""
 
-from __future__ import annotations
-
 import sys
 
 from dwd.meta.core.shard.rows import ObjectRow

@@ -3,8 +3,6 @@
 The policies' patterns only suggest folders. Each is then checked as a request would be.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """Validates requested ACLs: the bucket must allow them, and their grantees must exist."""
 
-from __future__ import annotations
-
 from dwd.base.errors import InvalidArgument, PermissionDenied
 from dwd.meta.core.control.queries import GetUser
 from dwd.objects.access.acl import Acl, AclSpec, Group, is_public

@@ -1,7 +1,5 @@
 """Reads a bucket's past as one stream of events, by key and then newest first. Restores and undos plan from it."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import AsyncExitStack, aclosing

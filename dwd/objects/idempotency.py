@@ -1,7 +1,5 @@
 """Idempotency keys: a retried request takes effect once, and gets its original response."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Awaitable
 

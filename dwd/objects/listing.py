@@ -1,7 +1,5 @@
 """Lists objects and multipart uploads."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from operator import attrgetter

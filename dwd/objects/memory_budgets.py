@@ -4,8 +4,6 @@ Budgets count bytes and not requests, because sizes vary widely. Eight blocks of
 blocks of 17 KiB. Requests that wait for a budget take turns (`dwd.runtime.budget`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 
 from dwd.base.clock import Clock

@@ -1,7 +1,5 @@
 """Finds a block that was moved or re-encoded after a read had looked it up."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.base.errors import DwError

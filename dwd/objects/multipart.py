@@ -3,8 +3,6 @@
 ETags follow AWS. A part's ETag is its MD5. The object's is the MD5 of the parts' raw MD5s, then "-" and the part count.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 

@@ -4,8 +4,6 @@ The owner and ACL are stored in the object's headers, but only if they differ fr
 private to the bucket's owner.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.base.errors import InvalidArgument, PermissionDenied

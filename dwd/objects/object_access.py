@@ -4,8 +4,6 @@ The owner and ACL are set when an object is written. Both are stored in its head
 bucket's owner.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from functools import lru_cache, partial

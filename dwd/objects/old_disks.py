@@ -3,8 +3,6 @@
 `dwd.regions.replication.rollback` detects that condition.
 """
 
-from __future__ import annotations
-
 from dwd.base.errors import Unavailable
 from dwd.base.regions import Federation, Region
 from dwd.meta.view import ControlView

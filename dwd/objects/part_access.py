@@ -5,8 +5,6 @@ upload stores only the resulting encryption. A later request is therefore allowe
 headers that would result in that encryption.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from dwd.meta.core.control.rows import BucketRow

@@ -3,8 +3,6 @@
 `deadline` is in seconds of the monotonic clock everywhere. Keys are str whose UTF-8 form is at most 1,024 bytes.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from typing import Protocol
 

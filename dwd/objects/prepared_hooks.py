@@ -1,7 +1,5 @@
 """Lets S3 requests skip the middleware hooks that do not apply to their bucket."""
 
-from __future__ import annotations
-
 from dwd.meta.core.control.state import Part
 from dwd.meta.view import ControlView
 from dwd.net.middleware.chain import Middleware

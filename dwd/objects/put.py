@@ -3,8 +3,6 @@
 A small object's data is stored inline, in that command. A large object's data is first written to blocks.
 """
 
-from __future__ import annotations
-
 from dwd.base.ids import stamp_ms
 from dwd.base.writers import add_writer
 from dwd.meta.core.control.rows import BucketRow

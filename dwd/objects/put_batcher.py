@@ -11,8 +11,6 @@ Invariants:
 Waiting puts count against the memory budget (`dwd.objects.memory_budgets`), which bounds all that is buffered here.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from dataclasses import dataclass, field

@@ -17,8 +17,6 @@ toward the quota of a client's write. They do not count for replication, or for 
 frees them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Awaitable, Callable, Sequence

@@ -11,8 +11,6 @@ so that block fails at once if its nodes are known to be down. Any block does if
 an unreadable block is looked up again, because repair or re-encoding may have moved the block during the read.
 """
 
-from __future__ import annotations
-
 import asyncio
 from bisect import bisect_right
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence

@@ -1,7 +1,5 @@
 """Splits a download into spans: byte ranges sized by the node's free memory and the client's speed."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import AsyncGenerator, Iterable

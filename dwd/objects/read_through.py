@@ -6,8 +6,6 @@ While the bucket is first being copied to this region, other regions are asked e
 may be outdated, because an old version can arrive before the delete marker that hides it.
 """
 
-from __future__ import annotations
-
 from typing import cast
 
 from dwd.base.frozen import frozen

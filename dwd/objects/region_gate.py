@@ -4,8 +4,6 @@ A planned failover closes the region to writes for a moment, and then opens it a
 instead of failing.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 

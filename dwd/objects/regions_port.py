@@ -3,8 +3,6 @@
 `dwd.regions.replication.levels`, `dwd.regions.conditional` and `dwd.regions.strong` implement them.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 from dataclasses import dataclass

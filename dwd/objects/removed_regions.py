@@ -6,8 +6,6 @@ of every deletion. Only the region that made the change knows its time for certa
 The removed region also makes its own record, once it has compared all its copies.
 """
 
-from __future__ import annotations
-
 from dwd.base.clock import Clock
 from dwd.base.frozen import frozen
 from dwd.base.regions import Federation, Region

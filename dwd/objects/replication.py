@@ -1,7 +1,5 @@
 """Configures which regions store a bucket, and reports the replication status of versions."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Implements RestoreObject: makes a temporary local copy of an object in a remote tier."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import replace

@@ -9,8 +9,6 @@ Invariants:
 * Once a plan has been carried out, the same scope plans no write.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import aclosing
 from enum import StrEnum

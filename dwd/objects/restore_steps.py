@@ -1,7 +1,5 @@
 """Carries out the steps of `dwd.objects.restore_plan`, and counts their outcomes. Callers check access."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Defines the interface through which object requests look up versions in running or unfinished backup restores."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Protocol

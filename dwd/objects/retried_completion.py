@@ -1,7 +1,5 @@
 """Answers a repeated request to complete a multipart upload."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.base.errors import NotFound

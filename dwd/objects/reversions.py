@@ -1,7 +1,5 @@
 """Builds the writes by which restores and undos bring a version back without copying its data."""
 
-from __future__ import annotations
-
 from functools import lru_cache
 
 from dwd.base.errors import Conflict

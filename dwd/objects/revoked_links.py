@@ -5,8 +5,6 @@ with the bucket owner's key, so it names its creator in a signed parameter. The 
 those are found through the events that record them.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import AsyncIterator, Mapping

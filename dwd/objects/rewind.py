@@ -4,8 +4,6 @@ The caller says which writes and removals are taken back. A restore takes back d
 some writers. For the same changes, they therefore bring back the same versions.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from dwd.base.ids import Stamp

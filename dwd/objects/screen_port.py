@@ -3,8 +3,6 @@
 `dwd.features.compliance.classification.write_screen` implements it.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from typing import Protocol
 

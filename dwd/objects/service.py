@@ -3,8 +3,6 @@
 Each node builds this service once. The bound functions document their own arguments and errors.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Coroutine
 from functools import partial
 from typing import Any, Concatenate

@@ -6,8 +6,6 @@ encryption are recorded after they have committed, like everything during an upg
 a change without an entry. Readers notice that by `SettingChange.digest`.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence

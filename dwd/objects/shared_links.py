@@ -6,8 +6,6 @@ Invariant: a revoked link uses its creator's room for as long as its revocation 
 that none has to be refused.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import field, replace

@@ -4,8 +4,6 @@ In such a bucket, the regions must agree on every change by consensus. With thes
 objects on its own, or some regions would not receive all objects.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from dwd.base.regions import FederationConfig

@@ -1,7 +1,5 @@
 """Restores objects and buckets from the trash, and keeps what a deleted bucket needs for that. Callers check access."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Mapping
 from dataclasses import replace
 from functools import partial

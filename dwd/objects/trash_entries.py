@@ -1,7 +1,5 @@
 """Names the entries of the trash for the API and the console."""
 
-from __future__ import annotations
-
 import re
 
 from dwd.base.errors import InvalidArgument

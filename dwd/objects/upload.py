@@ -12,8 +12,6 @@ Invariants:
   them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections import deque

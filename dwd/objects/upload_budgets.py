@@ -3,8 +3,6 @@
 Reserve from them only with `try_take`. An upload must not wait for these budgets, and has a fallback if they are full.
 """
 
-from __future__ import annotations
-
 from dwd.base.units import KIB, MIB
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.clock import SystemClock

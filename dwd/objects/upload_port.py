@@ -1,7 +1,5 @@
 """Defines request bodies and the multipart upload API for gateways."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator
 from typing import Protocol
 

@@ -1,7 +1,5 @@
 """Defines the object API's request and response types. Keys are strings of at most 1,024 UTF-8 bytes."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import field, replace
 from enum import Enum

@@ -4,8 +4,6 @@ A version that was imported from another S3 store keeps its original ID. Event n
 made from its timestamp instead, so clients may use either ID.
 """
 
-from __future__ import annotations
-
 import re
 
 from dwd.base.errors import InvalidArgument

@@ -1,7 +1,5 @@
 """Lists, permanently deletes and locks object versions, and changes their metadata."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial

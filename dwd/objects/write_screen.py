@@ -1,7 +1,5 @@
 """Checks every write for sensitive data, such as card numbers, by calling the node's `Screen`."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Sequence
 from contextlib import aclosing, suppress
 from functools import partial

@@ -1,7 +1,5 @@
 """Defines the tunable options of the Raft host, which runs all Raft groups of a node."""
 
-from __future__ import annotations
-
 from dwd.base.errors import InvariantViolation
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, GroupId

@@ -3,8 +3,6 @@
 The host is the component that runs all Raft groups of a node. Tests use fake implementations of both protocols.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping, Sequence
 from enum import Enum

@@ -3,8 +3,6 @@
 Operators read it, and so does the code that adds and removes the members of groups.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 from dwd.base.errors import DwError

@@ -6,8 +6,6 @@ Raft tolerates lost messages, so `send` never waits. It drops the messages that 
 Snapshots are large, and use separate streams.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Sequence
 from enum import IntEnum
 from typing import Protocol

@@ -4,8 +4,6 @@ The longest delay of any region applies in all of them, because each region can 
 stores the delays of the others, so cutting a link does not lift them.
 """
 
-from __future__ import annotations
-
 from dwd.base.clock import Clock
 from dwd.base.frozen import frozen
 from dwd.base.json_form import from_json

@@ -9,8 +9,6 @@ after each burst of load.
 Source: mallopt(3), malloc_trim(3), mallinfo2(3). C libraries other than glibc are left unchanged.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import gc

@@ -15,8 +15,6 @@ Invariants:
 Source: round robin between queues, as in Nagle, "On Packet Switches with Infinite Storage" (RFC 970).
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import deque

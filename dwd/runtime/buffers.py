@@ -4,8 +4,6 @@ malloc's heap serves as the buffer pool. `dwd.runtime.allocator` keeps it paged 
 Invariant: a buffer is never released explicitly. Its memory is reused only when the last view of it is gone.
 """
 
-from __future__ import annotations
-
 import ctypes
 import mmap
 from collections.abc import Callable, Iterator, Sequence

@@ -6,8 +6,6 @@ Hazard: the handler takes the interpreter lock. The faulting code must hold no l
 releasing the interpreter lock.
 """
 
-from __future__ import annotations
-
 import ctypes
 import signal
 from collections.abc import Callable

@@ -4,8 +4,6 @@ There is one signal for the whole process. Workers on an idle node sleep instead
 needless notification is harmless: it only makes them poll again for a while.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 

@@ -3,8 +3,6 @@
 Hazard: `unix_ms` may jump either way when somebody sets the clock. Nothing may derive order or safety from it alone.
 """
 
-from __future__ import annotations
-
 import ctypes
 import secrets
 import time

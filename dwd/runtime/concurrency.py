@@ -1,7 +1,5 @@
 """Runs coroutines with bounded concurrency."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Sequence
 from typing import Any

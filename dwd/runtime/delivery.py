@@ -5,8 +5,6 @@ Each run of such a task is called a round. The worker decides what a round sends
 Invariant: a destination has at most one round running, in its own task, so no destination waits for another.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable, Coroutine, Iterable

@@ -4,8 +4,6 @@ Operations that must not fail borrow the reserve briefly: creating a log segment
 connection.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

@@ -1,7 +1,5 @@
 """Runs calls that a hung disk may block forever, each on a thread of its own."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import threading

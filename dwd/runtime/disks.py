@@ -5,8 +5,6 @@ Hazard: virtual disks of one host, and volumes of one RAID controller or storage
 Source: sysfs(5), proc_pid_mountinfo(5), and md(4) for the RAID levels.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator

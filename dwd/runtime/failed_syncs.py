@@ -5,8 +5,6 @@ succeeds, until the pages are evicted or the machine reboots. So dwd never retri
 file to append to it, it drops the cached pages and reads what the disk really holds.
 """
 
-from __future__ import annotations
-
 from contextlib import closing, suppress
 from pathlib import Path
 

@@ -7,8 +7,6 @@ Methods block, so callers run them on worker threads. System errors become Stora
 (`dwd.runtime.system_errors`). Busy means that descriptors or memory ran out and nothing was done.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Protocol

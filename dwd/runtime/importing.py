@@ -1,7 +1,5 @@
 """Speeds up the Python imports of the `dwd` command, which take most of a daemon's startup time."""
 
-from __future__ import annotations
-
 import gc
 import sys
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 On a Xeon, ISA-L takes a third of the time of google-crc32c. On an EPYC without AVX-512, it takes 1.5 times as long.
 """
 
-from __future__ import annotations
-
 import ctypes
 import time
 import timeit

@@ -4,8 +4,6 @@ A step is one short unit of the worker's job. A target that hangs or fails does 
 Invariant: a target has at most one step running. A hung disk therefore occupies only one task, however long it hangs.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Awaitable, Callable, Collection, Hashable

@@ -4,8 +4,6 @@ The import gets the running release's code even if another release has been inst
 `dwd.runtime.pinned_package` ensures that.
 """
 
-from __future__ import annotations
-
 import asyncio
 from importlib import import_module
 from typing import Any

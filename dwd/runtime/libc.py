@@ -3,8 +3,6 @@
 Python exposes only the functions that existed on its build machine. The host's C library often has more.
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import os

@@ -4,8 +4,6 @@ Heartbeats, elections and every request share one loop; whatever blocks it (a lo
 loop) delays all of them, and shows here.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 

@@ -4,8 +4,6 @@ The daemon runs the worker on a thread. The simulator runs it in virtual time.
 Invariant: calls of `turn` never overlap, and they receive the items in the order in which they were queued.
 """
 
-from __future__ import annotations
-
 import queue
 import threading
 from collections.abc import Callable

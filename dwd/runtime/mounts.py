@@ -1,7 +1,5 @@
 """Reads the kernel's table of mounts. Source: proc_pid_mountinfo(5)."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

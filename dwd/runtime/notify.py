@@ -3,8 +3,6 @@
 Source: sd_notify(3): datagrams of NAME=VALUE lines to the unix socket in NOTIFY_SOCKET ("@" marks an abstract name).
 """
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Callable, Mapping

@@ -5,8 +5,6 @@ After `sync` raises, the caller must not trust the file (Rebello et al. 2020, "C
 Failures?").
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

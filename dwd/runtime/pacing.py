@@ -3,8 +3,6 @@
 All three only compute delays. The caller does the waiting.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from itertools import compress

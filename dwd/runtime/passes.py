@@ -10,8 +10,6 @@ wall time, because it can be longer than the life of a process. Wall time can ju
 period to schedule work, but never as proof that the work is safe.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import re

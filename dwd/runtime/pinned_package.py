@@ -7,8 +7,6 @@ Hazard: third-party libraries are not copied. If a library is upgraded before it
 version.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Iterator, Mapping

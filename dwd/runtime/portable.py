@@ -4,8 +4,6 @@ Python's support is probed once, at import. Missing support in the kernel or fil
 Every function raises OSError for a real failure. docs/plan.md#platforms lists the fallbacks.
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import fcntl

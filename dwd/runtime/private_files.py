@@ -3,8 +3,6 @@
 It bypasses `Files`, which cannot set modes, because a key must not be readable by others even briefly.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 from collections.abc import Iterable

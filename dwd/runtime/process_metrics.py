@@ -3,8 +3,6 @@
 Source: Prometheus, "Writing client libraries", section "Standard and runtime collectors", for the names in STANDARD.
 """
 
-from __future__ import annotations
-
 import errno
 import gc
 import mmap

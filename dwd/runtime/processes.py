@@ -5,8 +5,6 @@ Lock holders are read from /proc, because testing a lock by acquiring it could b
 Source: proc(5), "/proc/locks" and "/proc/net/tcp".
 """
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import mmap

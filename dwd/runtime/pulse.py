@@ -1,7 +1,5 @@
 """Lets the periodic tasks of an idle (quiet) node share one timer, which saves wake-ups."""
 
-from __future__ import annotations
-
 import asyncio
 
 

@@ -8,8 +8,6 @@ Invariants:
 * Changes wake the event loop at most once per quiet period, however many there are.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable

@@ -9,8 +9,6 @@ The window limits only the number of requests. Callers must limit their size.
 Source: TCP's slow start (RFC 5681, section 3.1), with delay as the sign of congestion.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextlib import contextmanager

@@ -5,8 +5,6 @@ function, `root` is the directory that contains /proc and /sys.
 Source: the kernel's admin-guide/cgroup-v2.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from pathlib import Path

@@ -7,8 +7,6 @@ Invariants: a lane's tasks never overlap and run in the order of `submit`, on an
 nobody waits for it. Results reach the event loop in the same order.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable

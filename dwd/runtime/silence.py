@@ -4,8 +4,6 @@ Code that transfers bytes calls `record_progress`. That updates every enclosing 
 block. It also works from tasks and `asyncio.to_thread` calls that were started inside the block.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import AsyncIterator, Callable, Iterator

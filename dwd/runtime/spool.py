@@ -1,7 +1,5 @@
 """Keeps batches of data on disk until they are delivered, one file per batch. The caller defines the format."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

@@ -7,8 +7,6 @@ can fail that way, and is then rolled back.
 Hazard: a failed sync (SQLITE_IOERR_FSYNC) may have lost data, so it never counts as a shortage, whatever its cause.
 """
 
-from __future__ import annotations
-
 import errno
 
 import apsw

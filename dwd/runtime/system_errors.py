@@ -12,8 +12,6 @@ Hazard: SQLite says only that it could not open a file, not why. `find_descripto
 descriptors are scarce.
 """
 
-from __future__ import annotations
-
 import errno
 import resource
 from enum import Enum

@@ -8,8 +8,6 @@ Invariants:
 * When `close` returns, every task has either ended or been reported to the owner as stuck.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from types import TracebackType

@@ -3,8 +3,6 @@
 Invariants: bytes arrive in order, or the connection ends. Each connection buffers a bounded number of bytes.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import closing

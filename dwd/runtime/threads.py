@@ -4,8 +4,6 @@ Hazard: a pool that starts threads on demand can fail to start one. Its `submit`
 and may still run. Starting all threads up front avoids that.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import threading

@@ -1,7 +1,5 @@
 """Limits how often a function is called, without losing the last call."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

@@ -3,8 +3,6 @@
 aiofastnet is imported at the first TLS connection. If its extension fails to load, the event loop's TLS is used.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl

@@ -6,8 +6,6 @@ Invariants:
 * A computation's first step runs immediately, so a short computation never waits.
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Generator

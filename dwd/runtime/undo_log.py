@@ -22,8 +22,6 @@ Hazard: the kill can leave an undo record incomplete. Ignoring that record is sa
 its record is complete.
 """
 
-from __future__ import annotations
-
 import fcntl
 import itertools
 import json

@@ -4,8 +4,6 @@ Hazard: a disk that is mounted after the unit has started is writable, but `Prot
 the next start. Only the unit's settings show that, so trying to write is not enough.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 from pathlib import Path

@@ -12,8 +12,6 @@ Hazard: closing any descriptor of a file drops all POSIX locks that this process
 has mapped is therefore never opened here.
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import fcntl

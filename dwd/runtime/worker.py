@@ -9,8 +9,6 @@ reads that attribute after `work` has returned IDLE. The attribute gives the sec
 changes. Use UNTIL_CHANGE if no work is scheduled, and 0 to keep polling.
 """
 
-from __future__ import annotations
-
 from contextvars import ContextVar
 from enum import Enum
 from typing import Protocol

@@ -11,8 +11,6 @@ Invariants:
   no more often, than if it had kept polling.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Container
 from contextlib import suppress

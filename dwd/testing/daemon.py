@@ -8,8 +8,6 @@ loopback addresses (`dwd.testing.faults`). After killing the daemon, a test simu
 recorded writes with `dwd.runtime.undo_log`.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from dataclasses import replace

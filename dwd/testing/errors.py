@@ -1,7 +1,5 @@
 """Builds the operating system errors that the fake file systems raise."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from dwd.base.errors import StorageFailed

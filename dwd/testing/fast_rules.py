@@ -1,7 +1,5 @@
 """Shortens the alert rules' windows and delays, so that a test sees an alert fire and resolve within a minute."""
 
-from __future__ import annotations
-
 from dataclasses import fields, is_dataclass, replace
 
 from dwd.features.alerting.core.conditions.anomaly import Anomaly

@@ -5,8 +5,6 @@ that opened it. Each direction is handled separately, so a cut may be one-way. B
 when it ends, as TCP would retransmit them, unless either end has closed the connection.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Callable

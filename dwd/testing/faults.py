@@ -14,8 +14,6 @@ FILE is JSON and is read again whenever it changes. All nodes of a cluster may s
 Nodes are named by their IDs in hex. Replace the file by renaming, so that no node reads it half written.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

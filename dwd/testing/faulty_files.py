@@ -1,7 +1,5 @@
 """Wraps a `Files` implementation to inject failures on demand."""
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Callable, Sequence
 from pathlib import Path

@@ -5,8 +5,6 @@ lost, in any order. The same holds for each unsynced size change, and for each d
 `sync_directory`. A rename is atomic. Synced data always survives.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Sequence
 from pathlib import Path

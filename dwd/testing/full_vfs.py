@@ -3,8 +3,6 @@
 As on a real disk, a file's existing bytes can still be overwritten. Only writes that would grow a file are refused.
 """
 
-from __future__ import annotations
-
 import ctypes
 from collections.abc import Buffer, Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Models the visible and durable state of files and directory entries, to simulate power loss."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Builds I/O interfaces (`dwd.node.ports`) that record unsynced writes or inject faults from a rules file."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager

@@ -1,7 +1,5 @@
 """Records file operations in an undo log (`dwd.runtime.undo_log`), so that tests can simulate power loss."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

@@ -4,8 +4,6 @@ Create one `RecordingVfs` and keep a reference to it. Then open databases with `
 WAL mode is not recorded, because SQLite rebuilds it after a crash.
 """
 
-from __future__ import annotations
-
 from collections.abc import Buffer
 from pathlib import Path
 

@@ -11,8 +11,6 @@ Until it is ended it does all of this at once, each again as soon as the server 
 SIGTERM it prints, as JSON, how often it did what.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

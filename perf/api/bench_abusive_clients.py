@@ -11,8 +11,6 @@ the load average at the start. It exits with 1 where a p99 grew more than `--rat
 take more than `--idle-mib-max`.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import dataclasses

@@ -3,8 +3,6 @@
 Every user has two grants on the bucket: a home folder, and a shared folder with a condition and a Deny.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys

@@ -6,8 +6,6 @@ Each bucket has an owner, versioning, a tag and its own lifecycle rule. The comm
 and their medians are compared.
 """
 
-from __future__ import annotations
-
 import argparse
 import statistics
 import sys

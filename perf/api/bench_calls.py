@@ -5,8 +5,6 @@ on PATH; `weed`, `mc`, `aws`, `rclone` and `restic` are used if they are. Judge 
 tune to. `bench_one_node` and `bench_minio` measure sixteen clients.
 """
 
-from __future__ import annotations
-
 import argparse
 import compileall
 import contextlib

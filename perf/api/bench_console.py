@@ -7,8 +7,6 @@ metadata, so no fragment is missing. Every page that links lead to is asked for,
 have expired. A viewer's cost is what all daemons use beyond what they use idle.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import shutil

@@ -12,8 +12,6 @@ one cluster, so they have the same leaders. A round includes the delivery of its
 second, in which only that round is charged for heartbeats. So these rounds are longer.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import itertools

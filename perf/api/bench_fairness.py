@@ -4,8 +4,6 @@ Part of `make perf`. Starts a cluster of six in a temporary directory (or takes 
 is a 95th percentile of at most three medians: more means that some requests wait for many others.
 """
 
-from __future__ import annotations
-
 import argparse
 import shutil
 import sys

@@ -1,7 +1,5 @@
 """What a request costs under a session or ten policies beside a plain key, and how fast a node issues sessions."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json

@@ -6,8 +6,6 @@ The largest case writes more than 15 GB to the temporary directory.
 `--quick` checks the aims for 16 clients and for memory in about three minutes, and starts each store only once.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import os

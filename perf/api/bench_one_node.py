@@ -4,8 +4,6 @@ All three run at their defaults, and are loaded in turn by the same client. A ra
 the lowest and the highest. `minio` must be on PATH. `--against TREE` measures another tree of this project too.
 """
 
-from __future__ import annotations
-
 import argparse
 import compileall
 import contextlib

@@ -5,8 +5,6 @@ Then ten times as many clients come, who ask again as soon as they have an answe
 was stored or read, is to stay above 80 % of the peak. Refusals (`SlowDown`) are counted, not hidden.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import shutil

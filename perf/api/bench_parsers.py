@@ -5,8 +5,6 @@
 Times are milliseconds of processor, the least of five runs. The aim is that nothing holds the loop for 20 ms.
 """
 
-from __future__ import annotations
-
 import argparse
 import gc
 import json

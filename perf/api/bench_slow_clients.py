@@ -7,8 +7,6 @@ because a server cannot tell a connection that opens during a flood from the res
 The exit status is 1 if an aim is missed. `minio` must be on PATH.
 """
 
-from __future__ import annotations
-
 import argparse
 import http.client
 import multiprocessing

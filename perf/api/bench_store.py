@@ -5,8 +5,6 @@ ended before the next begins: none takes processor time or disk from another. On
 this one, cell by cell in turn. `--quick` has a cell for every aim and takes about eight minutes.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import os

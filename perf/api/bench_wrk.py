@@ -3,8 +3,6 @@
 dwd runs at its defaults, and with gateway workers. `minio` and `wrk` must be on PATH.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import os

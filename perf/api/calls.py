@@ -1,7 +1,5 @@
 """The kinds of S3 call that `bench_calls` times, and a client whose own work is not timed."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import http.client

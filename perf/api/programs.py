@@ -1,7 +1,5 @@
 """Real programs as kinds of call for `bench_calls`. Those that are not installed are left out."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """A crowd of slow clients for `bench_slow_clients`. Each has its own loopback address, and costs two calls a second."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl

@@ -7,8 +7,6 @@ share one disk. There is no wire, no TLS and no metadata, so the share of coding
 from the page cache. For degraded reads, as many nodes are down as the profile survives.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import dataclasses

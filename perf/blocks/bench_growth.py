@@ -6,8 +6,6 @@ The node's clock is then set 25 hours ahead, and its daily passes run. The measu
 sizes take turns. A start lasts until the node is ready and its devices are open. Exits with 1 if an aim is missed.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json

@@ -9,8 +9,6 @@ modelled, and one block store stands for all gateways. So these rows show how ev
 queue. They are the same on every machine, and an upper bound for a real cluster with such disks.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import logging

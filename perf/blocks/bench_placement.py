@@ -5,8 +5,6 @@
 `--largest` adds 1,000 nodes of one device and of ten. Times are seconds of processor.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 import time

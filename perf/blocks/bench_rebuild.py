@@ -10,8 +10,6 @@ minutes. With `--device-processes`, the daemons' share of the CPU time is the pa
 MinIO has no ledger, so the ratio times both by their files: from the first write to the emptied drive to the last.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import os

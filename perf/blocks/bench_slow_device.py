@@ -4,8 +4,6 @@ Part of `make perf`. Its own cluster of six nodes, rs-4-2; the delay comes from 
 (`dwd/node/faults.py`). Turns healthy and slow alternate, so that noise of a shared machine hits both.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import shutil

@@ -6,8 +6,6 @@ Clients write through the mirror while the voter is stopped cleanly. The pause i
 then swap roles, and the next round begins.
 """
 
-from __future__ import annotations
-
 import argparse
 import statistics
 import sys

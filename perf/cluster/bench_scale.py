@@ -3,8 +3,6 @@
 No daemon runs. docs/architecture.md#scale says for each part of the table what is real in it, and what stands in.
 """
 
-from __future__ import annotations
-
 import argparse
 import logging
 import os

@@ -10,8 +10,6 @@ for each of these processes. So the rate is derived: with cores to spare the bus
 divided by that daemon's processor time. The rate that the clients really saw is printed beside it.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import shutil

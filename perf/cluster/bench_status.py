@@ -4,8 +4,6 @@
 written before each call in the rounds "under writes", so that no cached count is current.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import tempfile

@@ -5,8 +5,6 @@
 Times are seconds of processor, for the computation alone. Every node has four devices, and there are ten groups a node.
 """
 
-from __future__ import annotations
-
 import argparse
 import time
 from collections.abc import Callable

@@ -3,8 +3,6 @@
 Exits 0 only if every step is recorded in the audit log and blocked, and legitimate users can still work.
 """
 
-from __future__ import annotations
-
 import argparse
 import signal
 import sys

@@ -4,8 +4,6 @@ It refuses every target but an address of loopback. Each attacker sends from a n
 needs Linux. `make demo-attack` shows it, and the tests of the monitor run it.
 """
 
-from __future__ import annotations
-
 import itertools
 import re
 import secrets

@@ -6,8 +6,6 @@ It shortens the window and lowers the threshold, so that the demo takes two minu
 the settings at the end. Exits 0 only if the shard was split before the load reached the limit.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import subprocess

@@ -4,8 +4,6 @@ Exits 0 only if every version that the application was told of has its ID, its b
 application's policy still holds. Needs `minio` and `mc` on PATH.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 import tempfile

@@ -4,8 +4,6 @@ python -m perf.demos.misconfigure DIR           plant them
 python -m perf.demos.misconfigure DIR --mend    take them away again
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -5,8 +5,6 @@ the upload it kills the shard leader and the client's endpoint. It then reads ev
 waits for full redundancy and deletes the data. Exits 0 only if every check passes.
 """
 
-from __future__ import annotations
-
 import argparse
 import hashlib
 import io

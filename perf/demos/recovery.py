@@ -5,8 +5,6 @@ cluster's alert channel, legal hold and compliance framework, meets its RTO and 
 reports are written to data/reports.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

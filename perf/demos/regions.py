@@ -4,8 +4,6 @@ Clients write in two regions throughout. Every command is shown with its output.
 Exits 0 only if both regions serve every acknowledged object at the end.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 import tempfile

@@ -1,7 +1,5 @@
 """What the demos of regions and of recovery share: commands shown as an operator types them, and known contents."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import shlex

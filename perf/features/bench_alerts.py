@@ -5,8 +5,6 @@
 It runs the engine's own rounds on a ledger in memory. Encoding and writing the command are not counted.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 import time

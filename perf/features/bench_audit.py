@@ -5,8 +5,6 @@ as in a cluster. They share one core, and their files are mostly in the page cac
 among ten million records, and 100,000 records are verified a second. A million records need about 0.5 GiB of disk.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import logging

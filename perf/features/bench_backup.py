@@ -5,8 +5,6 @@ restic cannot read from S3, so it gets the copy that rclone made. That favours i
 most of their bytes, which restic stores once. Every time includes the start of the command.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import shutil

@@ -7,8 +7,6 @@ HTTP. `hipaa` is compared with `encrypted`, which has the TLS and the encryption
 with `nothing`. The aims are about processor time. The run fails if the trail lacks records that it was to pay for.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

@@ -6,8 +6,6 @@ The default corpus is Python's standard library and dwd's installed dependencies
 that hold nobody's data. Every file that is flagged is named, so that one can look. Synthetic rows show the worst case.
 """
 
-from __future__ import annotations
-
 import argparse
 import random
 import sysconfig

@@ -4,8 +4,6 @@ The monitor's share of a request is far below the noise of a real cluster. So it
 with the processor time that one real node spends on the same kind of request.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

@@ -6,8 +6,6 @@ The node is made up: its series are about those of a busy one, and a third of th
 The room of a full history is worked out from the chunks that some hours have made.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import random

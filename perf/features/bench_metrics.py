@@ -7,8 +7,6 @@ which cost the most, or histograms. The PUTs are measured as `perf/api/bench_cos
 turns. Without `--against` that part is left out, unless `--traced` asks what tracing costs.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib

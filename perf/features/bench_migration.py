@@ -4,8 +4,6 @@ The two take turns. The time of dwctl includes its start, its plan and its verif
 copies neither versions nor locks, and verifies nothing. `minio` and `mc` must be on PATH.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 import tempfile

@@ -6,8 +6,6 @@ One node runs in this process. Its shard gets copies of the row of one encrypted
 self-test takes the first step of a search for plaintext, and the rounds of probes take the others.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import statistics

@@ -14,8 +14,6 @@ S3 needs DuckDB's extension httpfs, which PyPI's duckdb lacks. `--httpfs` names 
 `micromamba create -p DIR -c conda-forge python-duckdb duckdb-extension-httpfs`.
 """
 
-from __future__ import annotations
-
 import argparse
 import http.client
 import json

@@ -6,8 +6,6 @@ Each query reads one Parquet file from memory in a real worker. The time is that
 which stands in for the daemon. Both dialects use the same encoding. The rounds are averaged.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import os

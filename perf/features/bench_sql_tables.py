@@ -7,8 +7,6 @@ statement copies that row under other keys. The copies share its block and are i
 nothing else, and is removed. The page cache is left as the filling left it. Times are those that the daemon reports.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import statistics

@@ -6,8 +6,6 @@ Shares of one core on six nodes, in a terminal of 200 x 50, after the first pict
 while dwctl is measured. The aim is 3 % for dwctl. The daemons are measured idle, with and without top.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import pty

@@ -8,8 +8,6 @@ Each round writes new keys, because overwriting costs more with every state that
 Du: one node gets its buckets while it is stopped, each with an object. The time includes the start of dwctl.
 """
 
-from __future__ import annotations
-
 import argparse
 import itertools
 import os

@@ -5,8 +5,6 @@
 Aims: 6 min without a soak, no failed request, p99 at most 3 times that before, and 2 s from a node's stop to serving.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import signal

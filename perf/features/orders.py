@@ -4,8 +4,6 @@ The table has the usual mix of columns, and DuckDB's defaults for compression an
 without order, so no row group can be skipped.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import duckdb

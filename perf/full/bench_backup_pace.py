@@ -4,8 +4,6 @@ One node backs up the same objects twice, each time into a new repository. The c
 their usual latency. They write to another bucket, so that both backups copy the same.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

@@ -8,8 +8,6 @@ two objects takes.
 lie in their rows. The memory is the sum over the daemon's processes, or that of dwctl for `backup open`.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import signal

@@ -4,8 +4,6 @@ The shards' databases are padded on the two nodes that stay, so every page cross
 arrive, and the leaders copy each database about once.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

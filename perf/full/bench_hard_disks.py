@@ -4,8 +4,6 @@ One node stores 4+2 on the disks, with its metadata on this machine's own disk, 
 of all six disks together. MinIO runs if `minio` is on PATH.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 import tempfile

@@ -8,8 +8,6 @@ processes for each block that the presence check looks at, a drain moves, and a 
 compares that with another checkout, and `--grow 10` with a store that has ten times the objects.
 """
 
-from __future__ import annotations
-
 import argparse
 import shutil
 import sys

@@ -5,8 +5,6 @@ once without clients and once with them. The clients first run without a rebuild
 few objects again and again, or with --cold, any object. Rates count from the first rebuilt fragment to the last.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import re

@@ -5,8 +5,6 @@ new objects. The second has the peak memory of each operation, in a process of i
 the objects are inline and half have a block. Where restic is installed, it backs up the same objects as files.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import hashlib

@@ -8,8 +8,6 @@ when idle. `--against` also restores the same repository with the code of anothe
 `--grow 10` measures peak memory instead, on two nodes: with `--objects` of 256 bytes, and with ten times as many.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import os

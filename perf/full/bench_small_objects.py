@@ -10,8 +10,6 @@ For large objects, use `--only seeding --size 16MiB --objects 100`.
 many. The presence check looks at all of them. Clients read random ones, and a fixed number of the oldest expires.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import re

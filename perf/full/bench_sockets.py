@@ -6,8 +6,6 @@ to serve fewer sockets than are wanted. Then only the streams without a socket m
 must warn.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import re

@@ -4,8 +4,6 @@ Every figure is a ratio to a limit that is measured beside it, so the machine's 
 The exit status is 0 where nothing was lost, 1 for a loss beyond its noise, and 2 where nothing could be judged.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

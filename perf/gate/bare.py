@@ -4,8 +4,6 @@ It checks no signature, makes no copy and asks no other node. `python -m perf.ga
 serves until its input ends.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import subprocess

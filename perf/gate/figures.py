@@ -4,8 +4,6 @@
 own, so that the noise between rounds holds what differs from one start to the next.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

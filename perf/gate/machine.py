@@ -1,7 +1,5 @@
 """Says what machine this is, and whether anything else is running on it. Source: proc(5)."""
 
-from __future__ import annotations
-
 import os
 import platform
 import time

@@ -5,8 +5,6 @@ so that one disturbed round neither moves the result nor hides a loss.
 Source: Yuen, "The two-sample trimmed t for unequal population variances", Biometrika 61 (1974).
 """
 
-from __future__ import annotations
-
 import math
 import statistics
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Prints a table whose figures `perf.harness.aims.judged` has compared with their aims."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from rich.console import Console

@@ -1,7 +1,5 @@
 """What the project wants of each figure, and how far a run is from it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import StrEnum
 

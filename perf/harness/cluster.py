@@ -1,7 +1,5 @@
 """A development cluster to measure, and what its daemons use: processor time and memory, from /proc."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -6,8 +6,6 @@
 The copy is for measuring only: nothing notices when its sources and its binaries differ.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import shutil

@@ -7,8 +7,6 @@ One JSON document a line. Only the standard library: it also runs in a virtual e
     {"verb": "leader"}                                         -> {"leader": member}
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

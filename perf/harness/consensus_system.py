@@ -1,7 +1,5 @@
 """A system of three members as the benchmark sees it, and the client process that drives it."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -5,8 +5,6 @@ Same file system as the cluster's data, same run. A write rate is of plain seque
 latency is of one small overwrite with `fdatasync` in a preallocated file, as a log does it.
 """
 
-from __future__ import annotations
-
 import os
 import statistics
 import time

@@ -1,7 +1,5 @@
 """A development federation to measure and to show: eu and us store objects, and ap is a witness."""
 
-from __future__ import annotations
-
 import signal
 import sys
 import time

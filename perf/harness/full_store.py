@@ -1,7 +1,5 @@
 """A development cluster that is seeded with many objects, optionally on modelled hard disks."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

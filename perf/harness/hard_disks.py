@@ -3,8 +3,6 @@
 The model counts seeks and the time in which its head is busy. Those figures do not depend on the processor.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

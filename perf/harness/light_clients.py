@@ -1,7 +1,5 @@
 """Sends a few requests a second beside background work, and records their latency."""
 
-from __future__ import annotations
-
 import itertools
 import threading
 from collections.abc import Callable, Iterator, Mapping

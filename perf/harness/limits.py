@@ -3,8 +3,6 @@
 Run as a module it is the serving side of the stream: it prints its port and streams until its input ends.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import subprocess

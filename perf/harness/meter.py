@@ -1,7 +1,5 @@
 """What daemons used, from outside and from inside: processor time by thread, and what they counted."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

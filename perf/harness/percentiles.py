@@ -1,7 +1,5 @@
 """Percentiles of latencies, as every benchmark gives them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 

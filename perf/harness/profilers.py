@@ -1,7 +1,5 @@
 """Looks at running processes with `perf` and `py-spy`. Where `perf` is missing or not allowed, nothing is found."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

@@ -1,7 +1,5 @@
 """What was measured, as a table for people and JSON for scripts."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import json

@@ -4,8 +4,6 @@ The client is `obstore` (Rust), which costs little of the two cores it shares wi
 of this module, which takes a JSON `Load` on its input and prints a JSON `Result`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

@@ -9,8 +9,6 @@ fragments through the devices' volumes. The sizes are interleaved, as if clients
 Object n of a size has the key and the content that `perf.harness.s3_load` expects with `hashed`, under the prefix SIZE.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import gc

@@ -5,8 +5,6 @@ of a hundred, the folders in scattered order. The blocks of one batch share a fe
 spares the disk. All places are filled alike in the end.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator
 from dataclasses import replace

@@ -3,8 +3,6 @@
 The tour is recorded with it, and tests carry out the pages of the documentation with it.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import select

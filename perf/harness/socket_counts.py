@@ -1,7 +1,5 @@
 """Counts the connections between equal servers when every process uses every stream that it can."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from dwd.blocks.rpc.client import FOR_CLIENTS, IN_BACKGROUND

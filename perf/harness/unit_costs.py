@@ -1,7 +1,5 @@
 """The CPU time that no implementation can save: hashing, encrypting, copying through sockets, and writing files."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import socket

@@ -1,7 +1,5 @@
 """Prepares a store for measurement."""
 
-from __future__ import annotations
-
 import sys
 import time
 from functools import partial

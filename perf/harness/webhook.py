@@ -1,7 +1,5 @@
 """A webhook on loopback that counts the events of a bucket."""
 
-from __future__ import annotations
-
 import sys
 import threading
 from collections.abc import Iterator

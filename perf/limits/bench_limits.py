@@ -8,8 +8,6 @@ store. After them, the daemon's processor time is compared with that of an empty
 If the store has a backup policy, so has the empty one. The daily passes count as rest, and pause during the requests.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import statistics

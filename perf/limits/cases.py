@@ -4,8 +4,6 @@ A case seeds a store to the limit, uses the feature, checks the answer with `exp
 `expect_refusal`. It returns the size that it reached, in a few words.
 """
 
-from __future__ import annotations
-
 import importlib
 import pkgutil
 import re

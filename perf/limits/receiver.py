@@ -1,7 +1,5 @@
 """A local HTTP server that stands in for webhooks and SIEMs. It runs until the benchmark ends."""
 
-from __future__ import annotations
-
 import threading
 from collections import Counter
 from functools import cache

@@ -1,7 +1,5 @@
 """Adds records to the control group of a stopped store, and provides texts of the largest size."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterable
 

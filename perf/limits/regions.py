@@ -1,7 +1,5 @@
 """Joins a store with a second region."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 

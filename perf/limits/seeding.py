@@ -1,7 +1,5 @@
 """Adds many buckets, users, versions or parts to a stopped store, as copies of one that was made through S3."""
 
-from __future__ import annotations
-
 import itertools
 import secrets
 import sys

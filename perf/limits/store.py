@@ -1,7 +1,5 @@
 """A store of one node with default settings, with its clients and the means to seed and measure it."""
 
-from __future__ import annotations
-
 import itertools
 import re
 import time

@@ -11,8 +11,6 @@ and no fragments, so they can be listed and asked for their heads, but not read.
 left as it is. Without DIR, `measure --objects N` fills a temporary directory first.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -7,8 +7,6 @@ and S3 around it: pages of 1,000 from places all over the bucket, and one pass o
 database lies in a temporary directory: some 250 bytes a key.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import random

@@ -9,8 +9,6 @@ latency is compared with that before. The rate is that of the shard's own ledger
 Without a pause the clients take all the processor time that they can get, and a small machine has none to spare.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

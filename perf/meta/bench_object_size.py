@@ -4,8 +4,6 @@ One real node gets the objects through S3, each kind in a bucket of its own. The
 the shard's database uses.
 """
 
-from __future__ import annotations
-
 import argparse
 import hashlib
 import os

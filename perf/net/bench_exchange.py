@@ -5,8 +5,6 @@ Two processes on loopback under mutual TLS, as two nodes are: one has a device i
 Fragments are read from the page cache: what is measured is the way, not the disk.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import multiprocessing

@@ -10,8 +10,6 @@ A shard has one process on each node, and all keys here are in one shard. So the
 shard process. The figure for daemons alone is an upper bound for keys that are spread over many shards.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

@@ -5,8 +5,6 @@
 Aim: 20 nodes in 60 s on two cores. The processor seconds say about the same on a machine that is busy.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import resource

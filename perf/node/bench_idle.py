@@ -4,8 +4,6 @@ Both clusters store an object, settle, and are then measured over the same inter
 Bytes are those that the kernel accounts for storage, so the temporary directory must be on a disk.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 import tempfile

@@ -12,8 +12,6 @@ on any thread, in processor seconds. Its memory is read after `dwctl status` and
 the ratios; the two trees take turns.
 """
 
-from __future__ import annotations
-
 import argparse
 import http.client
 import json

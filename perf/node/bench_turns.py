@@ -1,7 +1,5 @@
 """Whether long work yields to the event loop in time: runs the tests that watch the loop, with timing switched on."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import subprocess

@@ -7,8 +7,6 @@ time that the daemons' event loops take. The model leaves out their background w
 Clients use TLS and are spread over all nodes. docs/s3.md#the-s3-gateway explains the model.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

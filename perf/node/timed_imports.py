@@ -5,8 +5,6 @@
 `-X importtime` does not serve: it leaves out `import_module`, and mixes up the imports of several threads.
 """
 
-from __future__ import annotations
-
 import runpy
 import sys
 import threading

@@ -5,8 +5,6 @@ stands beside it, on the same bytes in the same run: one zstd frame, one AES-GCM
 4 MiB, as uploads cut them. Given files are measured too.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -9,8 +9,6 @@ Lifecycle: one node gets a million rows while it is stopped. Then a rule has to 
 dearest pass that deletes nothing. One client writes and reads small objects before, during and after the pass.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import statistics

@@ -3,8 +3,6 @@
 python -m perf.objects.bench_bulk [--objects 700_000] [--size 1000] [--nodes 3]
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

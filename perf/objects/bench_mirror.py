@@ -10,8 +10,6 @@ every copy. The idle requests are counted after it, so a million objects take ab
 time includes dwctl's start and plan. `minio`, `mc` and `rclone` must be on PATH.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import re

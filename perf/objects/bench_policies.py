@@ -6,8 +6,6 @@ Microseconds of processor for one decision, the least of seven runs. The aim is 
 everyone, and resources. What reading one costs, and hostile ones, `perf/api/bench_parsers.py` tells.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys

@@ -6,8 +6,6 @@ python -m perf.objects.bench_trash [--only requests|memory|filled|jobs] [--quick
 `filled` needs root, to mount its disk. `jobs` times a restore, a purge and the erasure of its bytes.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import subprocess

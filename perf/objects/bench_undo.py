@@ -3,8 +3,6 @@
 python -m perf.objects.bench_undo [--only undo|writer] [--objects 30_000] [--size 1000] [--nodes 1] [--rounds 7]
 """
 
-from __future__ import annotations
-
 import argparse
 import shutil
 import sys

@@ -7,8 +7,6 @@ all daemons are children of this process, listen on the loopback address, and ke
 Hazard: the daemons do not authenticate each other, so any user of this machine can command them while they run.
 """
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

@@ -4,8 +4,6 @@ It runs as a script and imports nothing of dwd, so any Python that has DuckDB ca
 input. It prints the rows, the seconds and the processor seconds of the question, without those of starting.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 import time

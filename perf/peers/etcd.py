@@ -1,7 +1,5 @@
 """etcd, as the distribution packages it: three members on loopback, without TLS, each with its own data directory."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import sys

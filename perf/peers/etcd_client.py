@@ -4,8 +4,6 @@ PutRequest    key bytes = 1, value bytes = 2          RangeRequest  key bytes = 
 RangeResponse kvs KeyValue = 2, count int64 = 4;  KeyValue value bytes = 5, the last of it without a lease
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

@@ -4,8 +4,6 @@ It has no policies, versions, quotas, metrics or limits. Writers that wait at th
 Run it as `python floor_server.py FOLDER PORT SECRET_KEY`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import hashlib

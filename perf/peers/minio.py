@@ -3,8 +3,6 @@
 The program is conda-forge's `minio-server`. It is never a dependency of this project.
 """
 
-from __future__ import annotations
-
 import base64
 import os
 import shutil

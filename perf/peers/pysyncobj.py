@@ -1,7 +1,5 @@
 """PySyncObj in a virtual environment of its own: it is no dependency of this project."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

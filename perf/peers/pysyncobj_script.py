@@ -3,8 +3,6 @@
 member ADDRESS ["ADDRESS", ...]        client "" ["ADDRESS", ...]
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

@@ -1,7 +1,5 @@
 """Another S3 store that serves as a yardstick: its daemons are children of this process and share one folder."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import ssl

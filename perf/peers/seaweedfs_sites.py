@@ -1,7 +1,5 @@
 """Two sites of SeaweedFS as a yardstick for regions: `weed filer.sync` joins them over the relay that delays ours."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """One process of dwd, of MinIO, of SeaweedFS or of the floor, each at its defaults, on loopback and without TLS."""
 
-from __future__ import annotations
-
 import os
 import sys
 import time

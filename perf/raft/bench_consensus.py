@@ -4,8 +4,6 @@ Part of `make perf`. dwd, and where they are installed etcd and PySyncObj, run a
 a few seconds each, several rounds: noise of a shared machine hits all of them, and ratios are of the same round.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import os

@@ -6,8 +6,6 @@ allocator keeps for later does not count; between the two counts of groups every
 difference, divided by the replicas between them, is what a replica costs. Aim: at most 64 KiB.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib

@@ -6,8 +6,6 @@ written anew and the others cut their logs, and gets what differs. Aims: the lea
 re-install moves less than 5 % of the bytes.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import json

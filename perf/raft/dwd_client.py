@@ -4,8 +4,6 @@
 value is the inline bytes of a PutObject, read back with a linearizable GetObject.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """dwd itself: three daemons of a development cluster. The client calls as another node does, over mutual TLS."""
 
-from __future__ import annotations
-
 import json
 import sys
 import time

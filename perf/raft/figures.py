@@ -1,7 +1,5 @@
 """What was measured, as tables for people and JSON for scripts."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import statistics

@@ -9,8 +9,6 @@ One JSON document a line:
 `load` goes on until the file at `until` exists.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import json

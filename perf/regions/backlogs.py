@@ -1,7 +1,5 @@
 """The sets of objects that are replicated over a short and a long link, and the table of their rates."""
 
-from __future__ import annotations
-
 import os
 import sys
 import time

@@ -5,8 +5,6 @@ Run it as `python -m perf.regions.bench_conditional`. The kinds of requests take
 once, and take turns too. The exit status is 1 if an aim is missed.
 """
 
-from __future__ import annotations
-
 import argparse
 import statistics
 import sys

@@ -4,8 +4,6 @@ A backlog builds up while the other region is paused, and is timed from resuming
 own window does not show. `--packets` delays packets instead, and measures MinIO too (`perf.regions.delayed_packets`).
 """
 
-from __future__ import annotations
-
 import argparse
 import statistics
 import tempfile

@@ -3,8 +3,6 @@
 Run it as `python -m perf.regions.bench_readiness`. The times include the start of dwctl.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import statistics

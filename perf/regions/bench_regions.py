@@ -5,8 +5,6 @@ every object is stored twice: a federation that cost nothing itself would reach 
 cluster.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import os

@@ -4,8 +4,6 @@ Each side is one node with one drive, and the link uses TLS. Both systems replic
 timed from its start until the last object has arrived. Packets pass through wirefilter also without delay.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import socket

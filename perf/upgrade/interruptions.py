@@ -1,7 +1,5 @@
 """What an upgrade did to clients: one row for each time that a node's daemon was away."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Iterator, Sequence

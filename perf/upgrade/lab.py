@@ -1,7 +1,5 @@
 """A development cluster under supervisors, whose slots hold real wheels."""
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os

@@ -5,8 +5,6 @@ The balancer sends each request to the next node whose `/health/ready` said yes.
 as the AWS SDKs do, and waits as they do in between.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import random

@@ -5,8 +5,6 @@
 A wheel is kept in dist/proof under the hash of all that went into it, so it is built again only after a change.
 """
 
-from __future__ import annotations
-
 import argparse
 import fcntl
 import hashlib

@@ -1,7 +1,5 @@
 """The accidents of a host's first year. Each ends with the operator's remedy, after which the store must heal."""
 
-from __future__ import annotations
-
 import hashlib
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """Writes, overwrites and deletes objects, leaves uploads unfinished, and checks every answer against a ledger."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor

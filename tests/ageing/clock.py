@@ -6,8 +6,6 @@ dwctl and TLS, and to dwd's monotonic clock. Timers keep real time, so a step al
 Hazard: a worker runs once or a few times in a stepped day, however often it would run in a real one.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import mmap

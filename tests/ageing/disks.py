@@ -3,8 +3,6 @@
 Each image is in a tmpfs of its own, which plays a thin pool. All mounts end with the run's mount namespace.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import re

@@ -4,8 +4,6 @@ The kernel's own counters do not tell files apart. strace does, but it stops a p
 then lose their leaders, and the retries of their workers outweigh the I/O that is to be measured.
 """
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Measures the disk space, memory and I/O of a store that has settled."""
 
-from __future__ import annotations
-
 import re
 import sqlite3
 import time

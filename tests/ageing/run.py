@@ -4,8 +4,6 @@ It needs root, a C compiler, e2fsprogs, iproute2, procps and util-linux, and abo
 Each store has its own mount and network namespaces. The logs of a failed run are kept.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Takes one store through its days and accidents, and compares its old age with its first month."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Runs the hosts of a store and its client, and lets days pass."""
 
-from __future__ import annotations
-
 import os
 import signal
 import time

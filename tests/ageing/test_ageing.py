@@ -1,7 +1,5 @@
 """Runs `make ageing` in the campaign, and shows that its client and its table can fail."""
 
-from __future__ import annotations
-
 import faulthandler
 import subprocess
 import sys

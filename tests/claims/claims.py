@@ -1,7 +1,5 @@
 """Reads through dwctl what a cluster says that it would survive, and puts such a claim to the test."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 from tests.claims.hosts import METADATA_DISK

@@ -1,7 +1,5 @@
 """Draws one cluster and a short history from a seed, and tests what that cluster claims."""
 
-from __future__ import annotations
-
 import re
 from random import Random  # noqa: TID251 - seeded, in a test
 

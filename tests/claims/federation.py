@@ -1,7 +1,5 @@
 """Destroys a region of a real federation, and checks what `failover readiness` and `what-if` have said about that."""
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

@@ -1,7 +1,5 @@
 """A cluster of real daemons on loop devices, its objects, and the ways to destroy parts of it."""
 
-from __future__ import annotations
-
 import hashlib
 import shutil
 import signal

@@ -5,8 +5,6 @@ root, loop devices, e2fsprogs, iproute2 and util-linux, and a standby also HAPro
 own mount and network namespaces. The logs of a failed seed are kept.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import shutil

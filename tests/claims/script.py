@@ -3,8 +3,6 @@
 The operator confirms when asked, does what a comment says, and uses the paths of docs/install.md#install.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 import shutil

@@ -1,7 +1,5 @@
 """Breaks one dependency of a standby, reads what dwctl claims, fails over by runbook and checks through HAProxy."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """A source region and its standby behind HAProxy, with the servers and disks that only the standby depends on."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

@@ -1,7 +1,5 @@
 """The cluster as clients see it, and their commands as people run them."""
 
-from __future__ import annotations
-
 import filecmp
 import os
 import shutil

@@ -3,8 +3,6 @@
 They run in an environment of their own (`requirements-s3.lock`), without the project: nothing of it is imported here.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import os

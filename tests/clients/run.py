@@ -4,8 +4,6 @@ The clients have an environment of their own (`--python`); each file test_CLIENT
 where the client is not installed.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import subprocess

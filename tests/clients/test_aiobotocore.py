@@ -1,7 +1,5 @@
 """aiobotocore: many requests of one client at once."""
 
-from __future__ import annotations
-
 import asyncio
 
 from aiobotocore.session import get_session

@@ -1,7 +1,5 @@
 """docs/s3.md: its own blocks of code write partitioned Parquet to the cluster, and all give the same answer."""
 
-from __future__ import annotations
-
 import io
 import json
 import os

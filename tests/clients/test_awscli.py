@@ -1,7 +1,5 @@
 """aws-cli: copies, syncs and moves trees; presigned URLs; conditional writes."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

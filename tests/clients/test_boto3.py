@@ -1,7 +1,5 @@
 """boto3: its managed transfers, in Python and by the AWS Common Runtime."""
 
-from __future__ import annotations
-
 import filecmp
 from pathlib import Path
 

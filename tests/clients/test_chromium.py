@@ -1,7 +1,5 @@
 """Chromium: a page of another origin stores and reads objects where the rules of their bucket let it, else not."""
 
-from __future__ import annotations
-
 import json
 import queue
 import subprocess

@@ -1,7 +1,5 @@
 """delta-rs: writers that race for the same version of a table, decided by S3's conditional put alone."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

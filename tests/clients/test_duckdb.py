@@ -1,7 +1,5 @@
 """DuckDB: SQL over parquet in S3, through its own extension where it is installed, else through fsspec."""
 
-from __future__ import annotations
-
 import duckdb
 import fsspec
 

@@ -1,7 +1,5 @@
 """The AWS SDK for JavaScript, version 3, from npm: objects, managed uploads, pages, presigned URLs."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

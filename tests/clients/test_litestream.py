@@ -1,7 +1,5 @@
 """Litestream: a SQLite database is replicated in several steps, and restored."""
 
-from __future__ import annotations
-
 import json
 import sqlite3
 from contextlib import closing

@@ -1,7 +1,5 @@
 """MinIO's `mc`, and so minio-go: streams, copies with each checksum, and mirrors. Over TLS it sends other trailers."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """MinIO's client for Python: parts, copies, compositions, presigned URLs."""
 
-from __future__ import annotations
-
 import io
 import os
 from datetime import timedelta

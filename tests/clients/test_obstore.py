@@ -1,7 +1,5 @@
 """obstore: Rust's object_store from Python, with its conditional writes and parts."""
 
-from __future__ import annotations
-
 import os
 
 import obstore

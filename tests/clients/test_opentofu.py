@@ -1,7 +1,5 @@
 """OpenTofu's S3 backend: state, workspaces, and the lock file beside the state."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

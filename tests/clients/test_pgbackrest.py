@@ -1,7 +1,5 @@
 """pgBackRest: PostgreSQL is backed up over TLS, lost, and restored up to the last row of its archived log."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import tempfile

@@ -1,7 +1,5 @@
 """polars: parquet written to and scanned from S3 by its own reader (Rust object_store)."""
 
-from __future__ import annotations
-
 import polars as pl
 
 from tests.clients.cluster import S3

@@ -1,7 +1,5 @@
 """pyarrow: its own S3 file system (the AWS SDK for C++), and partitioned data sets on it."""
 
-from __future__ import annotations
-
 import pyarrow as pa
 import pyarrow.dataset as ds
 from pyarrow import fs

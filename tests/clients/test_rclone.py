@@ -1,7 +1,5 @@
 """rclone: copies, syncs and checks trees, and streams of unknown length."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from pathlib import Path

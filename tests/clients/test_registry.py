@@ -1,7 +1,5 @@
 """The container registry of CNCF Distribution: an image is pushed in chunks, pulled, deleted and collected."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

@@ -1,7 +1,5 @@
 """restic: a backup, with the source of dwd in it, that is verified, restored identical, and pruned."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """s3cmd: syncs trees, copies, asks for what it shows of objects and buckets."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

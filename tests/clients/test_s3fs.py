@@ -1,7 +1,5 @@
 """s3fs: files of fsspec, buffered in parts."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import s3fs

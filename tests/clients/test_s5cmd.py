@@ -1,7 +1,5 @@
 """s5cmd, and so version 1 of the AWS SDK for Go: sync, copies on the server, streams and batch deletes."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.clients.cluster import S3, program, run, same_trees

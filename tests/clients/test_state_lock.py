@@ -1,7 +1,5 @@
 """Locks by conditional put, as Terraform and OpenTofu keep them beside their state (`use_lockfile`)."""
 
-from __future__ import annotations
-
 import json
 from concurrent.futures import ThreadPoolExecutor
 

@@ -1,7 +1,5 @@
 """Compares real requests, links, the trash, `dwctl access who` and `dwctl access of` with the model."""
 
-from __future__ import annotations
-
 import re
 from fnmatch import fnmatchcase
 

@@ -1,7 +1,5 @@
 """Calls a node cheaply: dwctl runs in this process, and S3, STS and IAM requests are signed here."""
 
-from __future__ import annotations
-
 import hmac
 import io
 import json

@@ -3,8 +3,6 @@
 Names end in the seed, so that many companies share a world. An event returns what it did, or None if it cannot happen.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import replace

@@ -3,8 +3,6 @@
 An identity is a Python object, so a name that is used again inherits nothing unless a rule here says so.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 KINDS = ("list", "read", "write", "delete", "administer")

@@ -3,8 +3,6 @@
 It needs slapd, ldap-utils and `make ldap`. The logs of a failed run are kept.
 """
 
-from __future__ import annotations
-
 import argparse
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """Runs what the companies share: a directory, and two clusters that are upgraded, joined and failed over."""
 
-from __future__ import annotations
-
 import os
 from contextlib import ExitStack
 

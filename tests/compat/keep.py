@@ -9,8 +9,6 @@ The data is made under a clock that is far behind. So whatever expires or is col
 data is first tested, and cannot surprise a test years later.
 """
 
-from __future__ import annotations
-
 import compileall
 import lzma
 import os

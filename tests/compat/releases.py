@@ -1,7 +1,5 @@
 """Where the files of each release are kept. They never change once they are written (docs/upgrades.md)."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from dwd.base.releases import parse_releases

@@ -5,8 +5,6 @@
 `tests.compat.keep` runs this file with the code of a release, so it imports nothing from the tests.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import shutil

@@ -3,8 +3,6 @@
 The kept data of that release has none, so its own code makes them now.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

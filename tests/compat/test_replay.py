@@ -4,8 +4,6 @@ If one of these tests fails, replicas of this tree would diverge from those of a
 version. The recorded hashes never change.
 """
 
-from __future__ import annotations
-
 import json
 
 import pytest

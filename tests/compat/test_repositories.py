@@ -1,7 +1,5 @@
 """The backup repositories of all releases are read, continued and pruned."""
 
-from __future__ import annotations
-
 import tarfile
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A setting that the last release lacks declares the version from which it may be set."""
 
-from __future__ import annotations
-
 import lzma
 
 from dwd.api.plugins.registry import CATALOGUE

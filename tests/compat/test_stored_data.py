@@ -1,7 +1,5 @@
 """This tree opens, reads, writes and restores the data that each release left (docs/upgrades.md#compatibility)."""
 
-from __future__ import annotations
-
 import compileall
 import hashlib
 import json

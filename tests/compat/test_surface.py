@@ -5,8 +5,6 @@ command, setting, error code or other subject if that is gone. The last parts of
 stands for any text, so `*.upgrade_pending` covers several error codes.
 """
 
-from __future__ import annotations
-
 import lzma
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Drives the Chromium of this machine, and holds every page that it shows to the same rules."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,7 +1,5 @@
 """A node whose console is open to users, each of whom has a home folder in the bucket `homes`."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Signs in at the pages of the OIDC provider that the tests start."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager

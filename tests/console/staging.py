@@ -1,7 +1,5 @@
 """Gives a cluster something to show on every page of the console."""
 
-from __future__ import annotations
-
 from tests.support.daemons.clients import Anywhere, content
 from tests.support.daemons.harness import Cluster
 

@@ -1,7 +1,5 @@
 """Single sign-on through a real OIDC provider, and the pages that manage access and buckets, in a real browser."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

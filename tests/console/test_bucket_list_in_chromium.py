@@ -1,7 +1,5 @@
 """The operators' list of buckets, typed sizes and the list of refusals, in a real browser."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 

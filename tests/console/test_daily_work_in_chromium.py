@@ -1,7 +1,5 @@
 """Objects, folders, rules and tags are changed in a real browser, and checked with an S3 client."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import closing

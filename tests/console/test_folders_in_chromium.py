@@ -1,7 +1,5 @@
 """Folders, sorting, local times and previews, in a real browser."""
 
-from __future__ import annotations
-
 import os
 import zlib
 from concurrent.futures import ThreadPoolExecutor

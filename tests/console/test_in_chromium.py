@@ -1,7 +1,5 @@
 """The console in a real browser, against a real cluster that loses a node and then its quorum."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 

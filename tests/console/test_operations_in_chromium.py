@@ -1,7 +1,5 @@
 """The pages of data and operations in a real browser, on a federation with conflicts, a backup, a drill and runs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Ordinary tasks in both consoles, in Chromium and in Firefox, behind an nginx that terminates TLS."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

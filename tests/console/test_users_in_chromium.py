@@ -1,7 +1,5 @@
 """An S3 user's day in the console, in a real browser."""
 
-from __future__ import annotations
-
 import re
 from urllib.request import urlopen
 

@@ -1,7 +1,5 @@
 """Uses the console of a real node over plain HTTP, as a browser without scripts would."""
 
-from __future__ import annotations
-
 import html
 import json
 import re

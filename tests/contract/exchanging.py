@@ -1,7 +1,5 @@
 """Both sides of an exchange whose requests say how they are to be answered."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager

@@ -2,8 +2,6 @@
 fixture `objects`: an empty implementation whose smallest part but the last is PART_BYTES_MIN.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import zlib

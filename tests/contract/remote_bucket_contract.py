@@ -4,8 +4,6 @@ A test module subclasses RemoteBucketContract and provides the fixture `bucket`:
 to do otherwise stands in a field of the subclass.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import AsyncGenerator
 from contextlib import aclosing

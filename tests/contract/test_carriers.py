@@ -1,7 +1,5 @@
 """What every carrier keeps, and an exchange on each of them."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

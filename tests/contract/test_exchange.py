@@ -1,7 +1,5 @@
 """An exchange on every carrier: answers find their requests, limits hold, and breakage is told to whom it concerns."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable

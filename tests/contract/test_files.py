@@ -1,7 +1,5 @@
 """One suite for every implementation of the file port."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The object API in memory keeps the contract of the real one."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.objects.ports import Objects

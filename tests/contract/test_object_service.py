@@ -1,7 +1,5 @@
 """The object API over real metadata keeps the same contract as its twin in memory."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 

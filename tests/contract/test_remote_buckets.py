@@ -1,7 +1,5 @@
 """A bucket over HTTP, and one of this cluster behind the same port."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import pytest

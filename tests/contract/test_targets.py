@@ -1,7 +1,5 @@
 """What holds for every place that a repository can lie in."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

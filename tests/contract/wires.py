@@ -1,7 +1,5 @@
 """What the contract of carriers runs on: each wire opens streams that a function of the test's serves."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 from collections.abc import AsyncIterator, Awaitable, Callable

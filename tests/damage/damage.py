@@ -1,7 +1,5 @@
 """Damages the files of a repository in the ways in which disks, copies and people do."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from random import Random  # noqa: TID251 - the seed decides, and a failure prints it
 

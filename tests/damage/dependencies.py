@@ -3,8 +3,6 @@
 It uses the decoders of the file formats, but nothing of the restore or of the verification.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Draws a history of writes, backups and prunes, and records what clients were told at each recovery point."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Runs a restore, and collects what it tells its user."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from dwd.base.errors import DwError

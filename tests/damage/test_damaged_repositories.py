@@ -5,8 +5,6 @@ DAMAGE_SEEDS selects the seeds, as in `17` or `0-199`. With `-s`, each prints it
 
 # ruff: noqa: T201 - a failure shows what was printed
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
 from pathlib import Path

@@ -8,8 +8,6 @@ ask WHO ACTION [KEY] [FACT=VALUE]...    WHO: a user, admin, nobody, or a service
     facts: from=ADDRESS, tls=1.3, at=DATE, header:NAME=VALUE, query:NAME=VALUE, said:KEY=VALUE (by the cluster itself)
 """
 
-from __future__ import annotations
-
 import json
 import shlex
 from dataclasses import replace

@@ -6,8 +6,6 @@ writes them anew: read the difference before you commit it. A new verb is run as
 answer those, give it a line in tests/support/cli/lines.py.
 """
 
-from __future__ import annotations
-
 import ast
 import json
 import re

@@ -8,8 +8,6 @@ held BLOCKS BYTES          what lies on the devices of the node in question, unl
 drain N | remove N | replace N M         the plan
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Runs testdata/raft/*.txt; the commands are described in `tests.support.raft.scenario`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

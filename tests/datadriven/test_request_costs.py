@@ -1,7 +1,5 @@
 """A lone request does no more than `testdata/costs/requests.txt` allows. `--rewrite` writes down what it does now."""
 
-from __future__ import annotations
-
 import operator
 from collections import Counter
 from contextlib import AsyncExitStack

@@ -5,8 +5,6 @@
 Its keys guard nothing: the cluster lived for some seconds, on loopback.
 """
 
-from __future__ import annotations
-
 import json
 import signal
 import tarfile

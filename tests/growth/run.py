@@ -4,8 +4,6 @@
 it. Beyond the page's commands, it does only what the page's text asks for, and checks.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Clients that write while a store grows: restic, and an application with the default retries of its SDK."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import subprocess

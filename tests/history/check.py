@@ -1,7 +1,5 @@
 """`python -m tests.history.check FILE`: judge a history that a run left behind."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

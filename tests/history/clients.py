@@ -4,8 +4,6 @@ Keys come in generations: each generation's keys are used together for a while a
 keeps the history of one key short, however long a run is, and what was written long ago is read long after.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """A small file system for each node, in memory, so that its disk can really be full. Only where mounting is allowed."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

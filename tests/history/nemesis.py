@@ -5,8 +5,6 @@ or killed while its clock is wrong. What a track did it undoes before its next f
 moves shards meanwhile. The fourth kills and pauses shard processes, if the nodes have any.
 """
 
-from __future__ import annotations
-
 import asyncio
 import signal
 from collections.abc import Callable, Iterable, Sequence

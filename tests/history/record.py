@@ -8,8 +8,6 @@ Times are seconds of one monotonic clock since the start. A value is the MD5 of 
 object.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import asdict, dataclass, field

@@ -6,8 +6,6 @@
 A run that fails keeps its history and the daemons' data, and says how to check the history again.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import shutil

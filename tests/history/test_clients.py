@@ -1,7 +1,5 @@
 """The client tells the truth: what it sent once is not sent twice, what was promised is not taken for more."""
 
-from __future__ import annotations
-
 import asyncio
 
 import aiohttp

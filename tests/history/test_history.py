@@ -1,7 +1,5 @@
 """Short runs on real daemons, always of the same seed; `make history MINUTES=10` runs long ones."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Two nodes are restarted in turns under clients. The one that stays answers every request, and nothing is lost."""
 
-from __future__ import annotations
-
 import asyncio
 from itertools import cycle, islice
 

@@ -1,7 +1,5 @@
 """Checks a history while shard processes apply the entries, as they do on servers with many cores."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The verdict on histories whose truth is known: each kind of lie is found, and a question left open is no yes."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -7,8 +7,6 @@ Four properties, each with a finding of its own:
 * refusals: what the cluster said it had not done is never seen.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 Every node that ought to run is known, so that one that ended by itself is noticed.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Watches the alerts of real daemons through `dwctl`, as an operator would."""
 
-from __future__ import annotations
-
 import shlex
 import time
 from collections.abc import Callable

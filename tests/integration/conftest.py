@@ -1,7 +1,5 @@
 """Clusters for tests that do harm: the shared one, which they leave healthy, and their own."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 python -m tests.integration.daemon_killed_in_upgrade SECONDS run --config FILE
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

@@ -5,8 +5,6 @@
 While the file FUSE exists it holds the number of such moments that still pass. The daemon removes it as it dies.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

@@ -1,7 +1,5 @@
 """Development clusters whose daemons obey a file of fault rules (dwd.testing.faults)."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

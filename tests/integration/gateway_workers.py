@@ -1,7 +1,5 @@
 """Looks at the gateway workers of a real node."""
 
-from __future__ import annotations
-
 from typing import Any
 from urllib.request import urlopen
 

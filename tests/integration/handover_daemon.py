@@ -6,8 +6,6 @@ The file FOLDER/fault holds a JSON object with the `step`, and the processes to 
 is created instead, and no Raft message is received while it exists. The first file is removed as the fault is caused.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -3,8 +3,6 @@
 python -m tests.integration.lagging_daemon LIST run --config FILE
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

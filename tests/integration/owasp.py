@@ -1,7 +1,5 @@
 """One real node for the OWASP suites: a victim with a secret, and an attacker who has an account of her own."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping
 from contextlib import closing, contextmanager

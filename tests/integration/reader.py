@@ -4,8 +4,6 @@ A prompt like `n2$` names a machine. Each machine is a directory with a loopback
 paths and addresses are turned into those. `systemctl` is played here. All else runs as it is written.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """dwctl in a real pseudo-terminal, and what a person would see there."""
 
-from __future__ import annotations
-
 import codecs
 import os
 import pty

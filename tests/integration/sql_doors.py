@@ -1,7 +1,5 @@
 """The three doors of SQL behind one face, and what a node must look like once its queries are over."""
 
-from __future__ import annotations
-
 import json
 import os
 import socket

@@ -5,8 +5,6 @@
 STEP is the first thing that it does not do: `close` (learn that the shard has closed), `create` or `publish`.
 """
 
-from __future__ import annotations
-
 import sys
 
 import structlog

@@ -1,7 +1,5 @@
 """Nodes that change their addresses find each other again by themselves, whatever became of the quorum."""
 
-from __future__ import annotations
-
 import re
 import socket
 from collections.abc import Callable, Sequence

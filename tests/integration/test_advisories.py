@@ -1,7 +1,5 @@
 """Scans of real daemons: from dwctl's machine, and by the nodes themselves."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The channels of alerts through real daemons and dwctl."""
 
-from __future__ import annotations
-
 import tarfile
 from collections.abc import Callable
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """Alerts from their rule to the pager, through real daemons and dwctl."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path

@@ -3,8 +3,6 @@
 The daemons hurry their rules: waits are seconds and windows half a minute. A test that also lowers a threshold says so.
 """
 
-from __future__ import annotations
-
 import os
 import resource
 import shutil

@@ -1,7 +1,5 @@
 """The daemons report the state of the cluster in the gauges that the rules read."""
 
-from __future__ import annotations
-
 from tests.support.daemons.harness import Cluster, until
 
 

@@ -1,7 +1,5 @@
 """dwctl export, diff, apply and bucket set on a real node."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """Destructive operations alert both regions, and wait while a delay is set, on real daemons."""
 
-from __future__ import annotations
-
 import json
 import re
 import urllib.error

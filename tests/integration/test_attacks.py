@@ -1,7 +1,5 @@
 """The bundled attacks against real daemons."""
 
-from __future__ import annotations
-
 import itertools
 import os
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Controls, reports, evidence, access reviews and incidents on real daemons."""
 
-from __future__ import annotations
-
 import json
 import zipfile
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """dwctl audit and the console's page on real daemons. Only clusters of their own are sealed: that makes a bucket."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

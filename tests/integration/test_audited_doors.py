@@ -1,7 +1,5 @@
 """What real daemons tell the audit trail, a sink that is sent it, and operators who are confined to buckets."""
 
-from __future__ import annotations
-
 import json
 import socket
 from pathlib import Path

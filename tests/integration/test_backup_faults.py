@@ -1,7 +1,5 @@
 """Three daemons back up, archive and restore while they are killed. What the clients were told is the judge."""
 
-from __future__ import annotations
-
 import math
 import os
 import random  # noqa: TID251 - a failure prints the time that was drawn

@@ -1,7 +1,5 @@
 """What a real daemon does when its Raft log is gone or can no longer be trusted."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import signal

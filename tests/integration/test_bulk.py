@@ -1,7 +1,5 @@
 """A directory goes into a bucket, on into another, and back; then both are emptied. All by dwctl, on real daemons."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Real daemons that move fragments over bulk sockets."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

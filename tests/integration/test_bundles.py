@@ -1,7 +1,5 @@
 """Small objects share blocks on real daemons, which lose a node's devices and rewrite what is mostly dead."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from concurrent.futures import ThreadPoolExecutor

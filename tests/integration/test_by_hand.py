@@ -1,7 +1,5 @@
 """An installation by hand: init, run, join token, join, run; tokens that do not work twice or too late."""
 
-from __future__ import annotations
-
 import json
 from contextlib import ExitStack
 from pathlib import Path

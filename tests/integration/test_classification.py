@@ -1,7 +1,5 @@
 """Data classes on real daemons, through S3 and dwctl."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The real clients of `make s3` share the address of one nginx, and no attack detector fires."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

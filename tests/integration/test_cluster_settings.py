@@ -1,7 +1,5 @@
 """Settings on real daemons: a change reaches every node, is proven there, and is rolled back."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Frameworks of compliance on real daemons, with stock clients."""
 
-from __future__ import annotations
-
 import re
 import sqlite3
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Conditional writes in real regions: through gateway workers, and from Delta Lake through failovers."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """The console of a real node, over HTTP. tests/console/test_in_chromium.py has what needs a browser."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.api.console.pages.table import all_pages

@@ -1,7 +1,5 @@
 """The console's pages of data and operations, and their actions, over HTTP on the shared cluster."""
 
-from __future__ import annotations
-
 import html
 import re
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 No container engine is needed: the scripts run with their paths moved into a directory, and listen on loopback.
 """
 
-from __future__ import annotations
-
 import getpass
 import hashlib
 import json

@@ -1,7 +1,5 @@
 """Real daemons rebuild a cluster from a backup with one flipped bit, put it in service, and make up for the loss."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

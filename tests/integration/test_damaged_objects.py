@@ -1,7 +1,5 @@
 """`dwctl heal damaged` on real daemons: corrupt data, a remote tier, nodes that are down, and who may see the keys."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

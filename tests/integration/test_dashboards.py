@@ -4,8 +4,6 @@ must every generated panel whose metric was reported. The built-in history must 
 The short form has one cluster and no faults, so it demands data only for the metrics that were reported.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -3,8 +3,6 @@
 The cluster has one node: gateway, leader and device die together, and no other replica can cover up for them.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from functools import partial

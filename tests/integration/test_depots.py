@@ -1,7 +1,5 @@
 """Archived objects on a second S3 server, from the operator's first command to the last."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any

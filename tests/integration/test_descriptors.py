@@ -1,7 +1,5 @@
 """A daemon with few file descriptors: flooded by connections, and with none left at all."""
 
-from __future__ import annotations
-
 import resource
 import socket
 import urllib.request

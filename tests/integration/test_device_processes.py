@@ -1,7 +1,5 @@
 """Nodes whose devices run in processes of their own, and what happens when these are hurt."""
 
-from __future__ import annotations
-
 import os
 import resource
 import shutil

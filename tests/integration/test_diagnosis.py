@@ -1,7 +1,5 @@
 """doctor, top and debug on real daemons."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """Backup, archive, verification, a drill and a restore, each through dwctl on a real daemon."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A disk that fills up, as a small file system of its own: a clear refusal, everything else goes on."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path

@@ -3,8 +3,6 @@
 Always: no wrong byte is ever returned, nothing acknowledged is lost, and the node is made whole by itself.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 import sqlite3

@@ -1,7 +1,5 @@
 """Active Directory's groups give no more here than in the domain, with Samba's `tokenGroups` as the judge."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import os

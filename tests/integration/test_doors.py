@@ -1,7 +1,5 @@
 """Tokens over gRPC, rates, refusals and probes, as real daemons have them."""
 
-from __future__ import annotations
-
 import re
 import ssl
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Downtime on real daemons: a total outage consumes the error budget, and a rolling restart does not."""
 
-from __future__ import annotations
-
 import re
 import signal
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Cluster files against two regions that change: diffs, mistaken prunes, and rotated or revoked secrets."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -1,7 +1,5 @@
 """Every scenario with real daemons, and drills whose runner is killed."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Callable

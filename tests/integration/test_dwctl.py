@@ -1,7 +1,5 @@
 """dwctl against real clusters: what scripts rely on, exit codes and JSON, and how little it costs to start."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """dwctl as scripts use it, on real daemons. It runs in this process where it can, which saves its starts."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """A node and its child processes reach servers that only a real proxy can find, and that have a private CA."""
 
-from __future__ import annotations
-
 import os
 from contextlib import ExitStack
 

@@ -1,7 +1,5 @@
 """The history and `dwctl why` on real daemons."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Every kind of configuration goes from a file into a cluster, and from its export into an empty cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Callable

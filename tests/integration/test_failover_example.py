@@ -1,7 +1,5 @@
 """examples/region_failover.py, on two real regions under a writing client."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

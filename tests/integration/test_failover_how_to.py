@@ -1,7 +1,5 @@
 """Runs the commands of the README and the how-to on region failover, in their order."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Readiness judges the standby's own protection, and automatic failover keeps its limit, on real daemons."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Any two nodes killed, paused or restarted while clients work: they go on, nothing acknowledged is lost or wrong."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.daemons.clients import Load, bucket

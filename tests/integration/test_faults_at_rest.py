@@ -1,7 +1,5 @@
 """Freezes the control leader of a cluster that has stopped ticking, and whose workers sleep."""
 
-from __future__ import annotations
-
 import os
 import signal
 import time

@@ -1,7 +1,5 @@
 """A node on a real FIPS provider, configured as the how-to page says. FIPS_MODULE is the path of its fips.so."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

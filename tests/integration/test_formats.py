@@ -1,7 +1,5 @@
 """Real binaries of several series on one node's files: past releases, and this tree."""
 
-from __future__ import annotations
-
 import json
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial

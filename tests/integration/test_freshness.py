@@ -1,7 +1,5 @@
 """Keys that were deleted work nowhere after the limit, whatever ails the node that is asked."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from itertools import count

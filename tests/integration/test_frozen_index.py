@@ -1,7 +1,5 @@
 """A fragment index on a frozen file system blocks only the thread that uses it."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import threading

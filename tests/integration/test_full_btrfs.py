@@ -1,7 +1,5 @@
 """A database's WAL index on a real btrfs that another program fills. Needs root and btrfs-progs."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """A node whose S3 is served by worker processes, and what happens when these are hurt."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import os

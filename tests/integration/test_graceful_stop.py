@@ -1,7 +1,5 @@
 """A node that is told to stop hands over what it leads before it goes: writers hardly notice."""
 
-from __future__ import annotations
-
 import http.client
 import itertools
 import os

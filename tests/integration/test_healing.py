@@ -1,7 +1,5 @@
 """A node loses everything it stored, and the cluster makes it good by itself; the ledger says how."""
 
-from __future__ import annotations
-
 import os
 import shutil
 

@@ -1,7 +1,5 @@
 """Policies and roles on a real node with a gateway worker, through dwctl, the AWS CLI, the JavaScript SDK and REST."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

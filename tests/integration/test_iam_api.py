@@ -3,8 +3,6 @@
 OpenTofu needs TOFU_PLUGINS, a directory that contains the AWS provider. Every endpoint is on loopback.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Certificates of nodes: renewed by themselves while clients work, and brought back when all had run out."""
 
-from __future__ import annotations
-
 import datetime as dt
 import re
 import threading

@@ -3,8 +3,6 @@
 Namespaces and chroot stand in for the engine, so this needs root: `IMAGE=dwd:1.4.0 pytest -m campaign` with this file.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """Jobs on real daemons: a node that dies is replaced where it was; operators steer, and are told what is waited for."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

@@ -1,7 +1,5 @@
 """A voter that returns after a recovery on its stale mirror reports its later changes, and exports their objects."""
 
-from __future__ import annotations
-
 import json
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Layouts by dwctl against real clusters: what a change would move, plans that are applied as shown, a seventh node."""
 
-from __future__ import annotations
-
 import json
 from contextlib import ExitStack
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Lost blocks keep their layout in use, while later layouts retire and the shards' fences pass it."""
 
-from __future__ import annotations
-
 import json
 import os
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """People sign in to real daemons through slapd and Samba."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """What an operator of two regions is told by audit queries, and what a region keeps when it leaves a bucket."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 import pytest

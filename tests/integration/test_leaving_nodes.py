@@ -1,7 +1,5 @@
 """Nodes leave and are replaced on real daemons while clients read and write; every byte is checked afterwards."""
 
-from __future__ import annotations
-
 import os
 import signal
 import threading

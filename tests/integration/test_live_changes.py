@@ -1,7 +1,5 @@
 """Adds and replaces disks, restarts nodes and renames a cluster, with dwctl alone."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """A locked backup opens on a real S3 server, whatever was done to its repository later."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

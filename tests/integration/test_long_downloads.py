@@ -1,7 +1,5 @@
 """A slow download through a gateway worker outlasts its object, while another node collects the garbage."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 

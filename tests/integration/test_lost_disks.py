@@ -4,8 +4,6 @@
 directories share a disk.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """Real daemons lose their metadata disk, which also has one of the three devices."""
 
-from __future__ import annotations
-
 import shutil
 import signal
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """Real daemons whose `data_dir` is on a small disk with 4 KiB sectors, which fills up or becomes read-only."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """The history of metrics on real daemons, as dwctl shows it."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 from typing import Any

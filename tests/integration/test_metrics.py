@@ -1,7 +1,5 @@
 """What real daemons tell of themselves: to a scraper, and to an OpenTelemetry collector."""
 
-from __future__ import annotations
-
 import gzip
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """docs/buckets.md#import-buckets-from-another-s3-server, command by command, against a second S3 server."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterator

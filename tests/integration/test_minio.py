@@ -1,7 +1,5 @@
 """Moves a real MinIO into a real node. MinIO itself says what each key may do, and what each version is."""
 
-from __future__ import annotations
-
 import io
 import json
 import os

@@ -3,8 +3,6 @@
 MATRIX_SEEDS lists the seeds, separated by commas. With `-s`, each prints its counts.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

@@ -1,7 +1,5 @@
 """`dwd server` with gateway and device processes, as an application that starts beside it meets it."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -4,8 +4,6 @@ It needs podman, the programs `minio` and `mc`, and both tags of `make image ENG
 MinIO's images are those programs, mounted into dwd's. The services share one network that has only loopback.
 """
 
-from __future__ import annotations
-
 import os
 import resource
 import shlex

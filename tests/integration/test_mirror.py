@@ -1,7 +1,5 @@
 """Two nodes are a mirror: either can be lost for good, and the other has every acknowledged object."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

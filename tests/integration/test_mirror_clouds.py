@@ -1,7 +1,5 @@
 """Mirrors to real servers lose no write of either side, whatever happens to the node, its shards or the line."""
 
-from __future__ import annotations
-
 import base64
 import io
 import json

@@ -2,8 +2,6 @@
 either role, all the way of an upgrade. The earlier source comes out of git and runs in the same interpreter.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Node settings and S3 certificates are given once, and reach running nodes, their workers, and nodes that join."""
 
-from __future__ import annotations
-
 import datetime as dt
 import http.client
 import socket

@@ -1,7 +1,5 @@
 """Real daemons with gateway workers tell every request in order, also after the leader that took them was killed."""
 
-from __future__ import annotations
-
 import json
 import threading
 from collections.abc import Iterator

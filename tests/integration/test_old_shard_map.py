@@ -1,7 +1,5 @@
 """A recovery brings back all keys when the survivor's control group is older than a split or merge."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor

@@ -3,8 +3,6 @@
 The daemons of the past releases come out of git.
 """
 
-from __future__ import annotations
-
 import itertools
 import os
 import signal

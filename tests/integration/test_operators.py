@@ -1,7 +1,5 @@
 """Operators on real daemons: what roles may do, how soon a revocation is in force, and the way back."""
 
-from __future__ import annotations
-
 import threading
 import urllib.error
 import urllib.request

@@ -1,7 +1,5 @@
 """A node imports from, mirrors to, archives on and backs up to real S3 servers, one server at a time."""
 
-from __future__ import annotations
-
 import io
 import os
 from collections.abc import Iterator

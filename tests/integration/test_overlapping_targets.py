@@ -3,8 +3,6 @@
 The node is its own remote S3 server, under two addresses.
 """
 
-from __future__ import annotations
-
 import json
 import os
 

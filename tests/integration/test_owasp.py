@@ -4,8 +4,6 @@ A test's name begins with its category: `pytest tests/integration/test_owasp.py 
 must still read her object. docs/security.md#the-threat-model has the other threats.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

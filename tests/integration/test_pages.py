@@ -1,7 +1,5 @@
 """The tutorial and the how-to pages, typed as they stand. What a page leaves to its reader's hands is done here."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

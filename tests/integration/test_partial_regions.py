@@ -1,7 +1,5 @@
 """Two real regions, one of which lacks objects: redirects, quotas, rules, read-through and seeding."""
 
-from __future__ import annotations
-
 from http.client import HTTPConnection
 from pathlib import Path
 from urllib.parse import urlsplit

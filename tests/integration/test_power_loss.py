@@ -1,7 +1,5 @@
 """Power loss of all nodes at once, on real daemons. More: `make power-loss ROUNDS=50 SEED=7`."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Profiles on a real cluster: what does not fit is refused, and a bucket changes its profile while it is used."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """`dwd quickstart` as one person meets it: awscli at once, and more nodes later."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """A majority of the nodes destroyed: survivors go on with what they hold, and nobody's old data returns."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

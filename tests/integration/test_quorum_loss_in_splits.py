@@ -1,7 +1,5 @@
 """One recovery brings back a cluster that lost its quorum in the middle of a split or merge."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from contextlib import ExitStack

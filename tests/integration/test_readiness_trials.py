@@ -1,7 +1,5 @@
 """A standby of real daemons is judged by what it can do now, and a failed trial stops no failover."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.base.exits import Exit

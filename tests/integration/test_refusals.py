@@ -1,7 +1,5 @@
 """Misconfigured clients at one address keep nobody out, and operators find their refusals on any node."""
 
-from __future__ import annotations
-
 import secrets
 import shlex
 from collections.abc import Iterator

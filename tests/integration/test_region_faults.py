@@ -1,7 +1,5 @@
 """Real regions under longer faults of their links, their nodes and their certificates."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

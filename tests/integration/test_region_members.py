@@ -1,7 +1,5 @@
 """Real regions that join by hand, are removed, and have only a witness to go by."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

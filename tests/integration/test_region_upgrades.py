@@ -1,7 +1,5 @@
 """Real regions of real wheels are upgraded one after the other, and work together meanwhile."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Two real regions: what is written in one arrives in the other, also after a cut or a crash."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 from urllib.error import HTTPError

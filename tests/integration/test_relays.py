@@ -1,7 +1,5 @@
 """Copies of control that follow by a relay, on real daemons: five voters, two learners at the top, one below."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any

@@ -1,7 +1,5 @@
 """`dwd server` is killed under writes, and loses disks. Empty ones are mounted, and the same command is run again."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

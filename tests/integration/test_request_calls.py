@@ -4,8 +4,6 @@ Unlike time, that number does not depend on the machine. It covers all threads, 
 To see which calls were added, run `python -m perf.api.bench_cost --against TREE --functions 30`.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.daemons.metered import run_metered_node

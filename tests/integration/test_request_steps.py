@@ -3,8 +3,6 @@
 Each proposal of a lone client costs one sync. Unlike time, that number does not depend on the machine.
 """
 
-from __future__ import annotations
-
 import json
 
 import pytest

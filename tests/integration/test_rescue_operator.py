@@ -1,7 +1,5 @@
 """Root on a survivor recovers the cluster, although the operator's key is lost with the quorum."""
 
-from __future__ import annotations
-
 import base64
 
 import pytest

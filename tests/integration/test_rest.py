@@ -1,7 +1,5 @@
 """The REST tour, the OpenAPI document and the Python clients, on a real node as the manual shows them."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """A smaller cluster of real daemons restores itself to an instant, from a repository on S3."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from datetime import UTC, datetime

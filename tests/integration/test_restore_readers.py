@@ -1,7 +1,5 @@
 """Every way to read a bucket fails, and changes nothing, while a restore has stopped or has lost an object."""
 
-from __future__ import annotations
-
 import os
 import shutil
 

@@ -1,7 +1,5 @@
 """The audit trail, as a real rsyslog with its default limits stores it."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

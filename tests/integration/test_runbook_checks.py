@@ -1,7 +1,5 @@
 """Scheduled dry runs of stored runbooks, on real daemons with nothing prepared."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Every shipped runbook in every topology of the manual: it runs, or it changes nothing and names the next step."""
 
-from __future__ import annotations
-
 import re
 import signal
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """Every runbook that dwd ships, executed by dwctl on real daemons."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

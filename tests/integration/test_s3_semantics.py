@@ -1,7 +1,5 @@
 """What clients rely on across nodes: every endpoint is the same store, races have one winner, nothing is left over."""
 
-from __future__ import annotations
-
 import datetime as dt
 import hashlib
 import http.client

@@ -1,7 +1,5 @@
 """The scripts of docs/regions.md#script-a-failover, run as an operator would."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Second factors on real daemons, with oathtool as the authenticator."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The monitoring tour, which verifies each of its claims on real daemons."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The load of shards on real daemons, and what the cluster does about it."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from pathlib import Path

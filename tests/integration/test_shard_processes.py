@@ -1,7 +1,5 @@
 """Writes through gateway workers while the shard processes are killed, frozen and asked to stop."""
 
-from __future__ import annotations
-
 import os
 import signal
 from concurrent.futures import ThreadPoolExecutor

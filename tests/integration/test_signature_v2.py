@@ -1,7 +1,5 @@
 """boto3's default presigned URLs, on a node with default settings whose S3 is served by a gateway worker."""
 
-from __future__ import annotations
-
 import re
 import ssl
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """SLOs on real daemons: counted at the gateways, exact over outages, bound to admission, and reported by themselves."""
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Callable, Iterator

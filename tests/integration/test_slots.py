@@ -1,7 +1,5 @@
 """Real daemons of two releases under a real supervisor."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

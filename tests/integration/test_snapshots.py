@@ -1,7 +1,5 @@
 """A node that was away while the others cut their logs: it catches up by the pages it lacks, while writes go on."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.daemons.clients import Anywhere, bucket, content

@@ -1,7 +1,5 @@
 """Runs the Spark example of docs/s3.md#analytics-over-s3, with the page's settings, against a real node."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import sys

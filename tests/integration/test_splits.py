@@ -1,7 +1,5 @@
 """Real daemons split and merge shards under clients."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from itertools import combinations

@@ -1,7 +1,5 @@
 """A restore on real daemons uses all nodes, and finishes when one of them, or the one that runs it, is killed."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Queries in clusters of their own: a node dies under them, and a bucket is under HIPAA."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Queries over files and views on real daemons: with the rights of users and operators, and under HIPAA."""
 
-from __future__ import annotations
-
 import io
 from pathlib import Path
 from typing import Any

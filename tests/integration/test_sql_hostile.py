@@ -4,8 +4,6 @@ After each test the node must answer at every door, must have logged no error, a
 temporary file of a query. A few of these attacks also run in `make test`: see test_owasp.py.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """The examples of docs/sql.md#secure-patterns-for-sql, run as they are written, with an awkward value."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 from urllib.error import HTTPError

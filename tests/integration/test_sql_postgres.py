@@ -1,7 +1,5 @@
 """Real clients at the PostgreSQL door of the shared cluster: psql, psycopg and PostgreSQL's JDBC driver."""
 
-from __future__ import annotations
-
 import datetime as dt
 import shutil
 import uuid

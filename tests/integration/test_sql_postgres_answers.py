@@ -1,7 +1,5 @@
 """The PostgreSQL port gives the answers of a real PostgreSQL, or an error. `pytest -s` shows the count."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

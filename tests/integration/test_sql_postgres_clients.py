@@ -1,7 +1,5 @@
 """Real PostgreSQL clients with their defaults against one node. `make campaign` installs them."""
 
-from __future__ import annotations
-
 import re
 import shutil
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Queries through dwctl and REST on the shared cluster: what other nodes, the trail and the events learn of them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The system tables on real daemons: the page of useful queries, nodes without a replica, scopes and splits."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Callable

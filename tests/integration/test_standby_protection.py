@@ -3,8 +3,6 @@
 The standby's daemons hurry their alert rules: waits are seconds, and windows half a minute.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, suppress
 from itertools import count

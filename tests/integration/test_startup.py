@@ -1,7 +1,5 @@
 """A daemon that cannot start says why and what to do next, on its standard error, and exits non-zero."""
 
-from __future__ import annotations
-
 import shutil
 import socket
 from functools import partial

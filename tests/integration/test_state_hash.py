@@ -1,7 +1,5 @@
 """A row of a real replica's database is not what was written: found, judged by the majority, mended without anybody."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any

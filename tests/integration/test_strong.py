@@ -1,7 +1,5 @@
 """A strong bucket through S3 on real daemons: two holders and a witness."""
 
-from __future__ import annotations
-
 import shutil
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial

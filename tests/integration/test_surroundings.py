@@ -1,7 +1,5 @@
 """A node on unusual mounts and wildcard addresses. Each test has its own namespaces, which needs root."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

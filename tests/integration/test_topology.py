@@ -1,7 +1,5 @@
 """Topology, goals, maintenance, autopilot and failover inside a region, on real daemons."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path

@@ -1,7 +1,5 @@
 """An operator follows the troubleshooting page on three nodes with gateway workers, and traces with the real `mc`."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

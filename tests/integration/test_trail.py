@@ -1,7 +1,5 @@
 """The audit trail of real daemons: edited on a disk, without its quorum, and at rest."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Who can see, restore and destroy the trash and other protections, on a real daemon."""
 
-from __future__ import annotations
-
 import json
 import re
 from urllib.parse import quote

@@ -1,7 +1,5 @@
 """Purged bytes leave the disks of a real daemon."""
 
-from __future__ import annotations
-
 import os
 from concurrent.futures import ThreadPoolExecutor
 

@@ -4,8 +4,6 @@
 each alert must return everything, or fail if the trash has given way.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import random  # noqa: TID251 - seeded

@@ -1,7 +1,5 @@
 """A real daemon on small disks: the trash takes no space that a writer needs, and its alerts say what happened."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import subprocess

@@ -1,7 +1,5 @@
 """Of two daemons with one node's identity, one serves and the other stays out."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

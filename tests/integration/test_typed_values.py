@@ -1,7 +1,5 @@
 """A node corrects or refuses what can have no effect, whichever client sends it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """Follows docs/trash.md on two regions with child processes, after a leaked key has damaged a bucket."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

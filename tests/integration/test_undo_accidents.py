@@ -1,7 +1,5 @@
 """Undoes accidents with awscli in a bucket with default settings, through splits, kills and a lost disk."""
 
-from __future__ import annotations
-
 import os
 import random  # noqa: TID251 - seeded
 import shutil

@@ -3,8 +3,6 @@
 A stage can pass between two looks. The harm then comes in the next one, which has to be survived as well.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """An upgrade and its rollback on real daemons, whose binaries are changed by an operator's program."""
 
-from __future__ import annotations
-
 import shlex
 from pathlib import Path
 

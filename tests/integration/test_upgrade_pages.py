@@ -1,7 +1,5 @@
 """The pages about upgrading and rolling back, typed as they stand, from the last release to this tree."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterable

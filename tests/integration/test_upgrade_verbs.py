@@ -1,7 +1,5 @@
 """dwctl upgrade and its API on the shared cluster, which has no supervisors: nothing can be started there."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 from urllib.error import HTTPError

@@ -1,7 +1,5 @@
 """Upgrades of real daemons between real wheels, while clients work: `make upgrade-campaign`."""
 
-from __future__ import annotations
-
 import json
 import sys
 import zipfile

@@ -1,7 +1,5 @@
 """What S3 users can and cannot do in the console of a real node."""
 
-from __future__ import annotations
-
 import base64
 import html
 import json

@@ -1,7 +1,5 @@
 """Users sign in, and their keys stay tied to the keys that made them, after a failover and after a restore."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.console.company import create_own_key

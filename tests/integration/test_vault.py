@@ -1,7 +1,5 @@
 """Named keys in the transit engine of a real Vault in development mode, on a node with a gateway worker."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Two daemons take turns: a clean stop moves the vote, and no fault during that loses a write or the cluster."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

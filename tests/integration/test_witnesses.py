@@ -1,7 +1,5 @@
 """A shard of three data voters and two witnesses, chosen through dwctl."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """One control plane for all tests of this folder, with six machines in three zones."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

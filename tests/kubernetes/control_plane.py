@@ -1,7 +1,5 @@
 """A real control plane of Kubernetes on loopback: etcd, the API server, the controllers and the scheduler."""
 
-from __future__ import annotations
-
 import json
 import secrets
 import shutil

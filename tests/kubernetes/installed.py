@@ -1,7 +1,5 @@
 """The chart, installed into a namespace of its own."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -4,8 +4,6 @@ A volume is a directory, and a pod's name in DNS is an address of 127.0.0.0/8. B
 command, variables and settings. So it shows nothing of container runtimes, DNS, Services or network policies.
 """
 
-from __future__ import annotations
-
 import base64
 import math
 import os

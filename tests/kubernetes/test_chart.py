@@ -1,7 +1,5 @@
 """The chart as real helm renders it, and as a real API server judges it."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

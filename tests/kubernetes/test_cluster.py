@@ -1,7 +1,5 @@
 """The chart's pods as real daemons: they found a cluster, join it, and upgrade it through the real controller."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import shutil

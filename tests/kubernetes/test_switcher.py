@@ -1,7 +1,5 @@
 """The switcher, with the rights that the chart gives it, against the real controller of StatefulSets."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from pathlib import Path

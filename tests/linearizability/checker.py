@@ -8,8 +8,6 @@ or nowhere; of several that would do the same, the earlier invoked is placed fir
 A read that fits changes nothing: if no order goes on from it, none goes on without it, and no other is tried.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from dataclasses import dataclass

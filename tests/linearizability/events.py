@@ -4,8 +4,6 @@ A call that certainly changed nothing (refused before it was sent, say) is not r
 is recorded with `returned` None: it may have taken effect at any time after it was invoked, or never.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from enum import Enum

@@ -1,7 +1,5 @@
 """The object store as one register a key: what each operation does to it, and what it may answer."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Sequence
 from dataclasses import replace
 from typing import assert_never

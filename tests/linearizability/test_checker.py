@@ -1,7 +1,5 @@
 """The checker against histories whose answer is known, and against every order of small random ones."""
 
-from __future__ import annotations
-
 from itertools import permutations
 
 from hypothesis import given

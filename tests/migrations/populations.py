@@ -1,7 +1,5 @@
 """What clients do to each kind of group, without end and from a seed. The first of it populates a group."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import count

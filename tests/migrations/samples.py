@@ -1,7 +1,5 @@
 """Migrations of a version that does not exist, one of each shape. They also show how migrations are written."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.base.migrations import Scope

@@ -1,7 +1,5 @@
 """A group on a real database, which migrations are tried on."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterable, Iterator
 from contextlib import closing

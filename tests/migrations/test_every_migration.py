@@ -1,7 +1,5 @@
 """The trials that every migration of groups has to pass. A new one in the catalogue gets them by itself."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Migrations that fail, that were changed, that come out of order, and shards that split or merge meanwhile."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from dataclasses import replace

@@ -3,8 +3,6 @@
 It runs in the environment of the clients, without the project.
 """
 
-from __future__ import annotations
-
 import os
 import zlib
 from typing import Any

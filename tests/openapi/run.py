@@ -4,8 +4,6 @@ The arguments are the program schemathesis and further options for it, such as `
 may be a 5xx or differ from the document, and the node must log no traceback.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

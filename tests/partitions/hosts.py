@@ -3,8 +3,6 @@
 Everything here runs inside a namespace of the test's own (`tests.partitions.run`), so no packet leaves the machine.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Five nodes under faults of their links, with a client at each. The history of all clients must be linearizable."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """What a fault came to, as a line of the table."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 HEADER = f"{'fault':<34}{'longest gap':>12}  seen"

@@ -3,8 +3,6 @@
 It needs Debian's iproute2, nftables and haproxy, and either root or user namespaces. A run that fails keeps its logs.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import shutil

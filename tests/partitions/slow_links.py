@@ -3,8 +3,6 @@
 The transfers mostly wait, so they run side by side. Their data is stored and checked while the link has no limit.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor, as_completed

@@ -1,7 +1,5 @@
 """A node whose links to all peers lose packets over 1,400 bytes must serve large objects while it says it is ready."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path

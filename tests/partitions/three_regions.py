@@ -1,7 +1,5 @@
 """Two regions and a witness behind the HAProxy of deploy/haproxy, with clients that never try again."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterator
 from contextlib import ExitStack

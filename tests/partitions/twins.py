@@ -4,8 +4,6 @@ It runs inside a network namespace of its own (`tests.integration.test_twins`):
 python -m tests.partitions.twins FOLDER SCENARIO
 """
 
-from __future__ import annotations
-
 import shutil
 import sys
 from contextlib import ExitStack

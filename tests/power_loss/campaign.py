@@ -8,8 +8,6 @@ seed gives the same operations and instants, though not the same interleaving.
 With shard processes, a round first waits until they apply entries. It then kills one node's and pauses another's.
 """
 
-from __future__ import annotations
-
 import argparse
 import signal
 import sys

@@ -1,7 +1,5 @@
 """Clients that store, replace and delete until told to stop, and write down what they were told."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Sequence

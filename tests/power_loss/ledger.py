@@ -1,7 +1,5 @@
 """What clients were told, and so what a cluster may hold: the judge of a power loss."""
 
-from __future__ import annotations
-
 import hashlib
 import threading
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """A cluster of real daemons whose power can be cut: every node is killed and loses what it had not synced."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """Runs a fuzz target for a while, seed after seed. The first that fails ends the run, with its seed."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 from collections.abc import Callable

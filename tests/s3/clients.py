@@ -1,7 +1,5 @@
 """S3 clients as people call them, pointed at a running cluster."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """One gateway for all clients of a module, on a loop of its own; clients of the shared cluster of real daemons."""
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Iterator
 from pathlib import Path

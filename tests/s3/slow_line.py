@@ -3,8 +3,6 @@
 unshare --net python -m tests.s3.slow_line aws|rclone DIRECTORY MIB...
 """
 
-from __future__ import annotations
-
 import filecmp
 import os
 import subprocess

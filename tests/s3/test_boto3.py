@@ -1,7 +1,5 @@
 """boto3 with its default settings, and the settings people change."""
 
-from __future__ import annotations
-
 import http.client
 import io
 import os

@@ -1,7 +1,5 @@
 """Command-line clients against six real daemons, as people run them: whole trees, large files, a node lost."""
 
-from __future__ import annotations
-
 import filecmp
 import hashlib
 import os

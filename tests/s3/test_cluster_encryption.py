@@ -1,7 +1,5 @@
 """Encryption as S3 clients ask for it, of six real daemons; and that it is so on their disks."""
 
-from __future__ import annotations
-
 import base64
 import os
 from collections.abc import Iterator

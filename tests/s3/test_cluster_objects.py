@@ -1,7 +1,5 @@
 """What S3 promises of objects, asked of six real daemons through boto3 and through bare HTTP."""
 
-from __future__ import annotations
-
 import base64
 import gzip
 import hashlib

@@ -1,7 +1,5 @@
 """Clients that vanish, stall and crowd six real daemons: others are served, memory is bounded, nothing stays behind."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from concurrent.futures import ThreadPoolExecutor, wait

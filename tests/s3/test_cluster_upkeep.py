@@ -1,7 +1,5 @@
 """What real daemons do by themselves because a bucket asks for it: objects expire, and a webhook hears of all of it."""
 
-from __future__ import annotations
-
 import json
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """aws, s3cmd and curl as people run them."""
 
-from __future__ import annotations
-
 import filecmp
 import os
 from collections.abc import Iterator

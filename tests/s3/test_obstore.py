@@ -1,7 +1,5 @@
 """obstore: the Rust object_store crate, as delta-rs and DataFusion use it."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """The client against S3 servers that others wrote keeps the contract it keeps against ours."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Iterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The AWS CLI and rclone over 1 Mbit/s, in a network namespace."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

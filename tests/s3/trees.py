@@ -1,7 +1,5 @@
 """Directory trees compared byte by byte."""
 
-from __future__ import annotations
-
 import filecmp
 from pathlib import Path
 

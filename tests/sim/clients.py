@@ -1,7 +1,5 @@
 """The load: clients that put, get, swap, delete and list through whichever node they are at, and note what they saw."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import TYPE_CHECKING, Any
 

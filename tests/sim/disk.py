@@ -5,8 +5,6 @@ write survives or not, in any order (`dwd.testing.inodes`), and names are lost f
 fail inside any changing operation: `die_after(n)` counts them.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from contextlib import nullcontext, suppress

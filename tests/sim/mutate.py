@@ -5,8 +5,6 @@ applies, or the tree without it fails by the same seed. No mutant has seeds of i
 everybody else's tree would be. `make mutants MUTANTS="no-fsync-of-the-log two-changes-in-flight"` takes only these.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

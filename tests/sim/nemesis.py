@@ -5,8 +5,6 @@ that. A disk that loses what *was* synced (an empty one put in its place) hits o
 after everybody is a full member again: more is beyond what a quorum can promise.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING

@@ -4,8 +4,6 @@ What arrives runs in the life of the process it arrives at: a message to a proce
 is the answer to one that asked. A process that dies, but not a machine, is noticed by whoever is connected to it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing

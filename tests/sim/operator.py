@@ -2,8 +2,6 @@
 changes or the faults took away.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from dwd.base.errors import NotFound

@@ -1,7 +1,5 @@
 """One seed's world as data: how large, with which tunables, which faults how often. The same seed, the same plan."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from dwd.base.units import KIB

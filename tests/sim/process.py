@@ -4,8 +4,6 @@ The process is the daemon's consensus and metadata as they are: `Host` over the 
 metadata client, and the workers that keep liveness and membership. Its surroundings are the simulator's.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextvars import copy_context

@@ -4,8 +4,6 @@ Without options: all regressions, then fresh seeds for `--minutes`. A seed that 
 that replays it exactly; add it to regressions.txt with a word about what it found.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import logging

@@ -1,7 +1,5 @@
 """After healing: convergence, liveness, and a last look at everything from every node."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from pathlib import Path

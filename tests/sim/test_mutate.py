@@ -1,7 +1,5 @@
 """When a planted bug counts as found."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """A handful of worlds in every test run; `make sim` runs many more. The same seed is the same run."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

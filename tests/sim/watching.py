@@ -1,7 +1,5 @@
 """What checkers see: wrappers around the parts of a node that tell a `Watch` of everything that matters."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager

@@ -2,8 +2,6 @@
 whole, after the time it is said to take. What a process that lost its power was doing is never finished.
 """
 
-from __future__ import annotations
-
 import asyncio
 import queue
 from collections import deque

@@ -4,8 +4,6 @@
 is decided by the seed: one loop of virtual time, no threads, and random numbers from streams of that seed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import resource

@@ -3,8 +3,6 @@
 Each comes as the value of a parameter, and pasted into the text of a careless application's query.
 """
 
-from __future__ import annotations
-
 import base64
 import re
 from collections.abc import Callable, Iterator

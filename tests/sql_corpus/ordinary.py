@@ -1,7 +1,5 @@
 """Statements of people and tools that mean no harm. All of them run against the tables of shop.sql."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

@@ -1,7 +1,5 @@
 """The cases of postgres_answers.sql, their table, and the rule by which two answers are the same."""
 
-from __future__ import annotations
-
 import json
 import math
 import tempfile

@@ -1,7 +1,5 @@
 """Prints how often the injection watch is wrong on both corpora, and fails outside the aims: `make sql-guard`."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 from collections import Counter

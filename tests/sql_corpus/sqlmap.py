@@ -3,8 +3,6 @@
 Each of its tests is put at each boundary that sqlmap would try for it. Its tampers are not applied.
 """
 
-from __future__ import annotations
-
 import re
 import string
 from collections.abc import Iterator

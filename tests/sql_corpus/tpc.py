@@ -6,8 +6,6 @@ The generators are extensions of an older DuckDB, so this script needs packages 
     PYTHONPATH=/tmp/generators python tests/sql_corpus/tpc.py "$TPC_DIR"
 """
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -4,8 +4,6 @@ A server with many cores starts these processes by itself. A small test machine 
 `CHILD_PROCESSES=0` turns them off there, and `CHILD_PROCESSES=1` also turns them on in every other test of daemons.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """A process without descriptors, for as long as a test wants it to be one."""
 
-from __future__ import annotations
-
 import os
 import resource
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ Most of these start nodes inside the test process. On a disk, creating and synci
 their processor time. Setting TMPDIR or --basetemp turns this off, and pytest then keeps the files of failed tests.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from pathlib import Path

@@ -4,8 +4,6 @@ This covers the `socket` module in the process of the tests, and with it asyncio
 and other programs too, run the tests in a network namespace (docs/development.md#testing).
 """
 
-from __future__ import annotations
-
 import errno
 import socket
 from collections.abc import Iterator

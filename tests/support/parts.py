@@ -6,8 +6,6 @@ The parts are cut by the times in `campaign_seconds.json`. `--record-seconds` wr
 with new times for those that passed. Give it the whole campaign, or one of its parts.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import re

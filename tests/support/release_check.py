@@ -3,8 +3,6 @@
 Every test file is a subject. The check fails if no test of a subject passes, unless `--without` names that subject.
 """
 
-from __future__ import annotations
-
 import os
 import tomllib
 from collections import Counter

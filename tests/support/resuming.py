@@ -4,8 +4,6 @@ A journal gets the outcome of each test, and is removed when the run reaches its
 repeated, except in an unfinished file whose tests build on each other. A failure counts even if its repetition passes.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

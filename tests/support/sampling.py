@@ -3,8 +3,6 @@
 The campaign runs the tests that are marked `sampled`, with `--thorough`. Hypothesis tests get that mark by themselves.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from itertools import islice
 from types import SimpleNamespace

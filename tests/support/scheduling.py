@@ -9,8 +9,6 @@ With `--fill-idle` they start at once, and take a batch whenever the running tes
 Hazard: importing a test must not start a thread or open a gRPC channel, since neither survives a fork.
 """
 
-from __future__ import annotations
-
 import multiprocessing
 import os
 import sys

@@ -6,8 +6,6 @@ A temporary B-tree or an automatic index is filled by such a loop, unless its in
 Source: https://sqlite.org/opcode.html
 """
 
-from __future__ import annotations
-
 import enum
 import re
 from collections.abc import Iterator

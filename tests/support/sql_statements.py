@@ -4,8 +4,6 @@ An argument is evaluated in its module. A local variable takes the value of each
 a conditional expression takes both branches. Whatever else depends on a request needs a sample.
 """
 
-from __future__ import annotations
-
 import ast
 import copy
 import importlib

@@ -1,7 +1,5 @@
 """Runs development nodes on parts that fail (`dwd.testing.daemon`), and finds their shard processes."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """Identifies the source that a run tests."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import subprocess

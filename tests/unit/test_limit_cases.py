@@ -1,7 +1,5 @@
 """The benchmark of limits has a case for each row of docs/limits.md."""
 
-from __future__ import annotations
-
 from perf.limits.cases import load_sections, read_rows
 
 

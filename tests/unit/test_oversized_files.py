@@ -1,7 +1,5 @@
 """Files past a limit are refused before they are parsed whole. Each is read under caps on memory and time."""
 
-from __future__ import annotations
-
 import importlib
 import json
 import resource

@@ -1,7 +1,5 @@
 """`make perf` reaches every benchmark."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """`make perf-gate` fails on a loss beyond its noise and on nothing else, and the benchmarks beside it keep running."""
 
-from __future__ import annotations
-
 import json
 import math
 import os

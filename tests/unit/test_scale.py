@@ -1,7 +1,5 @@
 """`make scale` keeps running as the code under it changes, and says what differs from the kept table."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """An entry that cannot be examined is an error, and is not left out. `Path.is_dir` and `is_file` would hide it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The instruments that upgrades are proved with: patches that still fit, and a table that hides nothing."""
 
-from __future__ import annotations
-
 import math
 from pathlib import Path
 

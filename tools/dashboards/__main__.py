@@ -1,7 +1,5 @@
 """Writes deploy/grafana/*.json. `--check` fails when they are stale, and `--show` then opens them in a Grafana."""
 
-from __future__ import annotations
-
 import sys
 from importlib import import_module
 from pathlib import Path

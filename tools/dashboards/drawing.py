@@ -1,7 +1,5 @@
 """Makes Grafana's JSON of a board, with Grafana's foundation SDK."""
 
-from __future__ import annotations
-
 import json
 from itertools import count
 from typing import Any

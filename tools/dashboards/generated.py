@@ -1,7 +1,5 @@
 """Gives a panel to each metric of the catalogue that no designed panel shows."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

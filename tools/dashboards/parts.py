@@ -1,7 +1,5 @@
 """What a dashboard is made of. Lines are queries of the built-in history, so they name only metrics that exist."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from enum import Enum
 

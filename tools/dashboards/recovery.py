@@ -1,7 +1,5 @@
 """The boards about what protects against disasters: other regions, jobs, backups and drills."""
 
-from __future__ import annotations
-
 from dwd.runtime.observability.query import Combine, Read
 from tools.dashboards.parts import ANY_IS_BAD, ANY_IS_WORRYING, SHARE, Board, Look, line, number, panel
 

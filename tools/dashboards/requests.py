@@ -1,7 +1,5 @@
 """The boards about what clients see: the overview, S3 and the SLOs."""
 
-from __future__ import annotations
-
 from dwd.runtime.observability.query import Combine, Read
 from tools.dashboards.parts import (
     ANY_IS_BAD,

@@ -1,7 +1,5 @@
 """Runs a Prometheus and a Grafana on loopback, for the cluster that dwctl talks to. They keep nothing."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import socket

@@ -1,7 +1,5 @@
 """The boards about one cluster's insides: nodes and devices, blocks, consensus."""
 
-from __future__ import annotations
-
 from dwd.runtime.observability.query import Combine, Read
 from tools.dashboards.parts import (
     ANY_IS_BAD,

@@ -3,8 +3,6 @@
 Prints a table. Exits with 1 if a row failed or none could run, and with 2 for a wrong argument.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import shutil

@@ -4,8 +4,6 @@ The environment's `bin/python` is a script that starts the emulator. Python take
 child processes are emulated too, and binfmt_misc is not needed.
 """
 
-from __future__ import annotations
-
 import platform
 import shlex
 import shutil

@@ -3,8 +3,6 @@
 uv resolves the dependencies, because pip cannot choose the lowest versions.
 """
 
-from __future__ import annotations
-
 import shutil
 import sys
 from functools import cached_property

@@ -3,8 +3,6 @@
 Only one daemon is emulated at a time, because emulation is slow.
 """
 
-from __future__ import annotations
-
 import json
 import random
 import subprocess

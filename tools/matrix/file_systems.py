@@ -1,7 +1,5 @@
 """Mounts a new file system for one row: XFS and btrfs on a loop device, tmpfs in memory. That needs root."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Iterator

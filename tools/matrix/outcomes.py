@@ -1,7 +1,5 @@
 """The two ways in which a row does not pass, and the running of the programs that prepare one."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

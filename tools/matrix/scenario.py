@@ -1,7 +1,5 @@
 """What a row runs. The clients live in this process, and dwd and dwctl come from the row's installed wheel."""
 
-from __future__ import annotations
-
 import json
 import os
 import random

@@ -7,8 +7,6 @@ the way back stays open. `dwd` pre-depends on the slot, so that a node without t
 Source: deb(5), deb-control(5).
 """
 
-from __future__ import annotations
-
 import gzip
 import os
 import re

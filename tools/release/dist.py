@@ -3,8 +3,6 @@
 python -m tools.release.dist DIRECTORY [--key FILE]
 """
 
-from __future__ import annotations
-
 import argparse
 import hashlib
 import platform

@@ -3,8 +3,6 @@
 A release holds neither Python nor the system. An image holds both, so `--system` adds them and the packages of Debian.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import platform

@@ -1,7 +1,5 @@
 """Builds the wheel and the sdist of this tree, and fetches the locked wheels that it needs to run."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -4,8 +4,6 @@ Text must be literal where it is given to a database, where it is declared `Lite
 together with a piece that looks like SQL. The last finds a statement whatever road it takes to the database.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterator, Mapping

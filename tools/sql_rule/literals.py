@@ -4,8 +4,6 @@ The idea is that of `typing.LiteralString` (PEP 675), which mypy does not check.
 counts as a value. A collection is literal if all that it holds is.
 """
 
-from __future__ import annotations
-
 import ast
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """Finds what a name stands for: everything that is ever put into it, in its scope or in the module it comes from."""
 
-from __future__ import annotations
-
 import ast
 from collections import defaultdict
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """Prints the surface of this tree, or of the last release's: `python -m tools.surface [TREE]`."""
 
-from __future__ import annotations
-
 import gc
 import sys
 from itertools import chain

@@ -1,7 +1,5 @@
 """The verbs of `dwd` and `dwctl` with their arguments and flags, hidden ones too, and the exit codes."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from enum import Enum

@@ -4,8 +4,6 @@ They come from two sources: the schema in docs/schemas, which tests hold against
 The code is followed from where it prints back to its dict displays. A field whose name is computed is not found there.
 """
 
-from __future__ import annotations
-
 import ast
 import inspect
 import json

@@ -1,7 +1,5 @@
 """The codes of errors, each with the exit code that it gives."""
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterator

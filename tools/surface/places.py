@@ -1,7 +1,5 @@
 """Where the code defines what the surface is read from. No other module of the printer names a module of dwd."""
 
-from __future__ import annotations
-
 import importlib
 import pkgutil
 from enum import Enum

@@ -1,7 +1,5 @@
 """The Python names that examples and pages use, with their parameters, and the protocols that they implement."""
 
-from __future__ import annotations
-
 import ast
 import inspect
 import pkgutil

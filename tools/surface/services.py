@@ -1,7 +1,5 @@
 """What a running node offers: settings, gRPC methods, routes, S3 operations, metrics, alerts and SQL tables."""
 
-from __future__ import annotations
-
 import inspect
 import typing
 from collections.abc import Iterator

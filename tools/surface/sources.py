@@ -1,7 +1,5 @@
 """The source files of a tree, for the parts of the surface that only the text of the code shows."""
 
-from __future__ import annotations
-
 import ast
 import importlib
 import re

@@ -1,7 +1,5 @@
 """dwctl console: prints a one-time link that signs the operator in to the web console."""
 
-from __future__ import annotations
-
 import re
 from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import replace

@@ -3,8 +3,6 @@
 dwctl talks only to a node of the cluster, and that node talks to the provider.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 import tempfile

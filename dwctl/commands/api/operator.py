@@ -1,7 +1,5 @@
 """dwctl operator: manages operators and their roles."""
 
-from __future__ import annotations
-
 import json
 import os
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """dwctl token: creates, lists, shows and revokes API tokens."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """dwctl validate: explains and tests the input validation rules."""
 
-from __future__ import annotations
-
 import os
 from typing import Annotated
 

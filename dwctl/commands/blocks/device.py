@@ -1,7 +1,5 @@
 """dwctl device: lists, adds, replaces, drains and retires the nodes' storage devices (disks)."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -1,7 +1,5 @@
 """dwctl heal: shows and controls repair and rebalancing."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -1,7 +1,5 @@
 """dwctl heal damaged: lists the object versions that cannot be read, or that a loss would destroy."""
 
-from __future__ import annotations
-
 import sys
 from collections import Counter
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """dwctl layout: shows, plans and applies the placement of data on devices."""
 
-from __future__ import annotations
-
 import re
 from typing import Annotated
 

@@ -3,8 +3,6 @@
 It also shows or sets the cluster's customer tier, such as individual or enterprise.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Annotated
 

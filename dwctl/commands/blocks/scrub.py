@@ -1,7 +1,5 @@
 """dwctl scrub: starts, monitors and schedules the verification of stored data."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

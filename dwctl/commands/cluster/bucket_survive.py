@@ -1,7 +1,5 @@
 """dwctl bucket survive: sets which failure a bucket must survive (its goal), and shows whether the goal is met."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -1,7 +1,5 @@
 """dwctl events: shows the cluster's events in order, with their causes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Annotated, Any
 

@@ -1,7 +1,5 @@
 """dwctl failover leader, node and zone: moves Raft leadership and client traffic to other nodes of the same region."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -1,7 +1,5 @@
 """dwctl cluster recover: recovers Raft groups that have permanently lost a majority of their voters."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -3,8 +3,6 @@
 It also shows the state of autopilot, which automatically removes nodes that stay down.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """dwctl cluster: shows the cluster's status, renames it, and verifies its redundancy."""
 
-from __future__ import annotations
-
 import json
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """dwctl wait: blocks until the cluster meets the given conditions."""
 
-from __future__ import annotations
-
 import time
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """dwctl what-if: shows what would happen if devices, nodes, racks, zones or regions were lost."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """dwctl approval: lists, approves and cancels requests for destructive operations."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Annotated, Any
 

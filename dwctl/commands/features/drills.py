@@ -1,7 +1,5 @@
 """dwctl drill: runs disaster recovery drills and shows their reports."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Mapping

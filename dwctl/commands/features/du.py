@@ -1,7 +1,5 @@
 """dwctl du: shows what buckets or folders hold, and how much the buckets have grown."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator
 from functools import lru_cache

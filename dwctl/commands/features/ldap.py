@@ -1,7 +1,5 @@
 """dwctl ldap: connects the cluster to an LDAP directory or Active Directory."""
 
-from __future__ import annotations
-
 import re
 import sys
 from typing import Annotated, Any

@@ -1,7 +1,5 @@
 """dwctl runbook: validates, tests and runs runbooks, which are operating procedures written as steps in YAML."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING, Annotated
 

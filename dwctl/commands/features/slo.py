@@ -1,7 +1,5 @@
 """dwctl slo: manages service level objectives, and shows error budgets and monthly reports."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Annotated

@@ -1,7 +1,5 @@
 """dwctl trash: lists, restores and purges deleted and overwritten objects."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 import typer

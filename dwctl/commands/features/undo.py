@@ -1,7 +1,5 @@
 """dwctl undo: takes back the changes to a bucket since a time."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """dwctl job: starts, inspects and controls long-running jobs."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -1,7 +1,5 @@
 """dwctl cluster authority: shows, rotates and drops the CAs that sign node and operator certificates."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -1,7 +1,5 @@
 """dwctl certificate: stores the certificate that S3 serves on all nodes, and shows it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """dwctl keyring: manages the keys that encrypt data at rest, and the defaults for new buckets."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

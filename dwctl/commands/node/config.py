@@ -1,7 +1,5 @@
 """dwctl config: shows the configuration of a running node."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -1,7 +1,5 @@
 """dwctl node maintenance: announces planned node downtime to the cluster."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -1,7 +1,5 @@
 """dwctl node: lists nodes, issues join tokens, and restarts, drains, replaces or removes nodes."""
 
-from __future__ import annotations
-
 import shlex
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """dwctl worker: lists, pauses and throttles background workers."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -1,7 +1,5 @@
 """dwctl access: shows and explains permissions on buckets and objects."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Annotated, Any
 

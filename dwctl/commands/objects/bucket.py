@@ -1,7 +1,5 @@
 """dwctl bucket: creates, lists, shows, configures, empties and deletes buckets."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Annotated, Any
 

@@ -3,8 +3,6 @@
 These documents configure versioning, object lock, lifecycle, CORS and the bucket policy.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """dwctl bucket rules: manages the validation rules for new objects in a bucket."""
 
-from __future__ import annotations
-
 import mimetypes
 from pathlib import Path
 from typing import Annotated

@@ -1,7 +1,5 @@
 """dwctl group: manages groups of users who share policies."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

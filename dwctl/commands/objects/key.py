@@ -1,7 +1,5 @@
 """dwctl key: manages the S3 access keys of users."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

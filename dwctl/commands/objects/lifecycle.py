@@ -1,7 +1,5 @@
 """dwctl lifecycle: shows a bucket's lifecycle rules and previews their effect."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -1,7 +1,5 @@
 """dwctl migrate: moves the users, policies, buckets and objects of a MinIO server into this cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Annotated

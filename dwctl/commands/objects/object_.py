@@ -1,7 +1,5 @@
 """dwctl object: uploads, downloads, lists, inspects and deletes objects through the admin API, without an S3 client."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import sys

@@ -1,7 +1,5 @@
 """dwctl object cp: uploads files, downloads objects, or copies objects between buckets."""
 
-from __future__ import annotations
-
 import time
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """dwctl oidc: manages OpenID Connect providers, whose tokens are used to assume roles and to sign in operators."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

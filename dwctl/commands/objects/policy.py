@@ -1,7 +1,5 @@
 """dwctl policy: manages named IAM policies and their attachments."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from contextlib import suppress

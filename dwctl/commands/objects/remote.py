@@ -1,7 +1,5 @@
 """dwctl remote: manages remotes (named external S3 servers) and their credentials."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 

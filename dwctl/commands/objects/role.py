@@ -1,7 +1,5 @@
 """dwctl role: manages the roles that users and workloads assume through STS."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

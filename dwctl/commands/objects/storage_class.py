@@ -3,8 +3,6 @@
 A class uses either a redundancy profile (a replication or erasure-coding setting) or a bucket on another S3 server.
 """
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

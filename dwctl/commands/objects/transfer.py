@@ -1,7 +1,5 @@
 """dwctl bucket import, mirror, mirrors, compare and resolve: copy objects to and from other S3 servers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from enum import StrEnum
 from typing import TYPE_CHECKING, Annotated

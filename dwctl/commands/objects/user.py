@@ -1,7 +1,5 @@
 """dwctl user: manages S3 users and their quotas."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

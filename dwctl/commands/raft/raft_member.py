@@ -1,7 +1,5 @@
 """dwctl raft member: manages the voters and learners of a Raft group."""
 
-from __future__ import annotations
-
 import time
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """dwctl raft status: shows the Raft groups once or continuously."""
 
-from __future__ import annotations
-
 lazy from rich.console import RenderableType
 
 from dwctl.live_view import poll_cluster, print_and_skip_errors, show

@@ -1,7 +1,5 @@
 """dwctl raft: inspects and operates the Raft groups."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -3,8 +3,6 @@
 The module also registers the related commands `dwctl region health`, `drain`, `undrain` and `remove`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """dwctl geo: monitors and controls object replication between regions."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """dwctl geo bucket: shows and changes a bucket's cross-region replication settings."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import Annotated
 

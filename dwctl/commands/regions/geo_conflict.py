@@ -1,7 +1,5 @@
 """dwctl geo conflict: inspects and resolves concurrent writes from different regions."""
 
-from __future__ import annotations
-
 import difflib
 from collections.abc import Iterator
 from enum import StrEnum

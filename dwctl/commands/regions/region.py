@@ -1,7 +1,5 @@
 """dwctl region: manages a federation, which is a set of clusters (regions) that replicate to each other."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from typing import Annotated

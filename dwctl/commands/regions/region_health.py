@@ -1,7 +1,5 @@
 """dwctl region health: shows each region's health as observed by the others."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -4,8 +4,6 @@ It reads this node's replica of the control group, which the caller refreshes fi
 In buckets with ACLs enabled, it also lists every version of every object.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import replace

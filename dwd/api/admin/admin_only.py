@@ -4,8 +4,6 @@ Some of these settings and workers, such as those of the audit log, record what 
 admin role must not be able to turn them off.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from dwd.api.admin.context import AdminContext

@@ -1,7 +1,5 @@
 """Changes the owner of a bucket. No object is rewritten: `BucketRules.transfer` passes objects on as they are read."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from dwd.api.admin import users

@@ -5,8 +5,6 @@ each revoked secret. Each region writes its own pages, with its own HMAC key. A 
 PAGE/KEY, whose secret is that key.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hmac
 from collections.abc import Iterable

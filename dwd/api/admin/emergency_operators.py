@@ -10,8 +10,6 @@ Invariants:
 * The audit log records the beginning and the end of each entry.
 """
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Parses operators' list filters. Typos are rejected, so that they are not mistaken for empty results."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from difflib import get_close_matches

@@ -1,7 +1,5 @@
 """The status of gateway workers, the additional processes that serve S3 on a node."""
 
-from __future__ import annotations
-
 from enum import Enum
 
 from dwd.base.frozen import frozen

@@ -3,8 +3,6 @@
 `dwd.api.admin.users` has those on users and keys, and commits its edits here too.
 """
 
-from __future__ import annotations
-
 import json
 import secrets
 from collections import defaultdict

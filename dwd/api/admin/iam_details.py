@@ -1,7 +1,5 @@
 """Validates and stores paths, tags, inline policies and policy versions, for the IAM API and for cluster files."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

@@ -3,8 +3,6 @@
 The required role depends on the kind of job, so API methods run these checks after their own access check.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from dwd.api.admin.context import AdminContext

@@ -1,7 +1,5 @@
 """The details that a joining node sends about itself. Both sides of a join use them."""
 
-from __future__ import annotations
-
 from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId
 from dwd.base.validation.fields import TextField

@@ -6,8 +6,6 @@ encrypted for that node. The node certificate is signed by the cluster's CA, who
 control Raft group.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 from dataclasses import field

@@ -4,8 +4,6 @@ The keyring holds the versions of the cluster's key, which wraps (encrypts) othe
 operator creates, and that a bucket or a request selects by name.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 
 from dwd.api.admin.context import AdminContext

@@ -5,8 +5,6 @@ layout's epoch (its version number) and hash. So only the layout that the operat
 concurrent change is overwritten. A what-if plan, which assumes hypothetical changes, is never staged.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections import Counter

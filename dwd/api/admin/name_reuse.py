@@ -6,8 +6,6 @@ name is used, because an earlier release, a restore or another region may have l
 Hazard: like any two changes of one bucket policy in different regions at once, only the later one is kept.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from functools import partial

@@ -3,8 +3,6 @@
 Every change is recorded, with who requested it, in the daemon's log, the control Raft group and the audit log.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import field
 from datetime import timedelta

@@ -3,8 +3,6 @@
 A hook takes the node's context as its first argument, unless its type says otherwise.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 

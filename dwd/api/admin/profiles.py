@@ -1,7 +1,5 @@
 """Lists redundancy profiles, and explains which profile a bucket gets and why."""
 
-from __future__ import annotations
-
 from dwd.api.admin.context import AdminContext
 from dwd.base.errors import InvalidArgument, NotFound, Unavailable
 from dwd.base.frozen import frozen

@@ -1,7 +1,5 @@
 """Copies into replicated records whatever is stored only in the forms of earlier releases."""
 
-from __future__ import annotations
-
 from dwd.api.admin.deleted_keys import convert_pages
 from dwd.base.clock import Clock
 from dwd.base.limits import CALL_SECONDS

@@ -4,8 +4,6 @@ The record is a JSON value in the setting recovery.EPOCH of the control Raft gro
 has 16 hex digits. The record holds only the plan's hash. Every surviving node keeps the full plan in its recovery.json.
 """
 
-from __future__ import annotations
-
 import json
 
 from dwd.base.errors import DwError

@@ -3,8 +3,6 @@
 They validate a region's endpoints, invite or change a region, and report the status of the regions.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from dataclasses import replace

@@ -3,8 +3,6 @@
 Their secret keys are encrypted before they are stored, and are never shown again.
 """
 
-from __future__ import annotations
-
 import re
 import ssl
 from dataclasses import field, replace

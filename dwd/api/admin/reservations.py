@@ -1,7 +1,5 @@
 """Collects the locations that this cluster's repositories, remote tiers and audit anchors use, and refuses overlaps."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from dwd.api.admin.context import AdminContext

@@ -3,8 +3,6 @@
 All regions receive a stored certificate, but each has its own setting.
 """
 
-from __future__ import annotations
-
 from cryptography import x509
 
 from dwd.base import gates

@@ -7,8 +7,6 @@ Invariants:
 * A scope is kept when its operator is revoked, because `dwd operator-issue` may reinstate the operator.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

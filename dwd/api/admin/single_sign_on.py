@@ -5,8 +5,6 @@ stores its own sign-on settings for a provider. If any region deletes the provid
 and the tokens issued under them become invalid.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from dataclasses import field, replace

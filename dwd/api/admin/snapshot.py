@@ -1,7 +1,5 @@
 """The cluster as its nodes report it now, for `dwctl why`, `dwctl doctor` and the checks before an upgrade."""
 
-from __future__ import annotations
-
 from dwd.base.frozen import frozen
 from dwd.base.ids import group_kind
 

@@ -4,8 +4,6 @@ A redundancy profile, such as rs-4-2, says how blocks are stored in the cluster.
 external S3 server (a remote), to which the blocks of the class are moved.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 from dwd.api.admin import profiles

@@ -1,7 +1,5 @@
 """Creates, lists and revokes API tokens. A token's secret appears only in the reply that creates it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import structlog

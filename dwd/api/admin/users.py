@@ -1,7 +1,5 @@
 """Manages users and access keys. Secrets are generated here, encrypted before they are stored, and shown once."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import AsyncIterator, Generator
 from dataclasses import field

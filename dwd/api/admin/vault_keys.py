@@ -1,7 +1,5 @@
 """Wraps (encrypts) the cluster's named encryption keys with HashiCorp Vault, and updates their Vault settings."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 

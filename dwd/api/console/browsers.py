@@ -5,8 +5,6 @@ Hazard: browsers treat all ports of a host as one site, and the S3 port serves H
 HTML could call the console with the session cookie, despite SameSite. So the origin of every request is checked too.
 """
 
-from __future__ import annotations
-
 import hmac
 import ipaddress
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """The dependencies that a node passes to its console."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable
 from dataclasses import field

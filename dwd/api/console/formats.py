@@ -1,7 +1,5 @@
 """Template filters that format numbers, times and URLs. An unknown value is shown as a dash."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterator

@@ -3,8 +3,6 @@
 If a part fails, an error is rendered in its place, and the rest of the page is still shown.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import Awaitable, Sequence

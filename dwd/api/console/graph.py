@@ -1,7 +1,5 @@
 """A time series graph, which the macro `ui.graph` embeds and static/graphs.js draws."""
 
-from __future__ import annotations
-
 import json
 import math
 from collections.abc import Sequence

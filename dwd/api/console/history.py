@@ -1,7 +1,5 @@
 """Queries the metrics history for graphs, over a time range that the user selects."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Any
 

@@ -11,8 +11,6 @@ Invariants:
 Source: HTML Living Standard, 9.2 (the format of events).
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections import OrderedDict

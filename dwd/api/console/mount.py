@@ -1,7 +1,5 @@
 """Mounts the console on the admin listener. It loads on the first request, to save startup time and memory."""
 
-from __future__ import annotations
-
 import asyncio
 
 from dwd.api.console.context import ConsoleContext

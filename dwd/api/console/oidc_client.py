@@ -6,8 +6,6 @@ PKCE challenge, are all derived from the verifier.
 Source: OpenID Connect Core 1.0, sections 3.1, 5.3 and 9; RFC 7636; RFC 8628; RFC 9700.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import hmac

@@ -1,7 +1,5 @@
 """The console's options and URL paths."""
 
-from __future__ import annotations
-
 from dwd.base.frozen import frozen
 
 ROOT = "/ui"

@@ -1,7 +1,5 @@
 """Types for declaring console pages and writing their handlers."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
 from dataclasses import field

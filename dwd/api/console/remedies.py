@@ -1,7 +1,5 @@
 """Finds the page that does what a dwctl command does, so that alerts and errors can link to it."""
 
-from __future__ import annotations
-
 import re
 
 from dwd.api.console.formats import url

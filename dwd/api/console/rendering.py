@@ -4,8 +4,6 @@ Every value is escaped unless it is Markup. A template that uses an undefined na
 compiled and run in a thread, so that they do not block the event loop.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from importlib.util import find_spec

@@ -1,7 +1,5 @@
 """Reads the forms of the console, and builds its responses."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from dataclasses import asdict

@@ -8,8 +8,6 @@ Invariants:
 * No function here blocks or awaits.
 """
 
-from __future__ import annotations
-
 import hashlib
 import math
 import secrets

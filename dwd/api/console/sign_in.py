@@ -1,7 +1,5 @@
 """Authenticates those who sign in to the console with a one-time link, an API token, OIDC or a directory."""
 
-from __future__ import annotations
-
 import hmac
 import math
 import secrets

@@ -7,8 +7,6 @@
   With a `password`, it signs in through the directory instead.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Awaitable, Callable
 from functools import partial

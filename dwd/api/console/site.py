@@ -8,8 +8,6 @@ group has no quorum. Single sign-on stores a new token, and therefore needs a qu
 Invariant: without a session, only the static files and the sign-in pages are served.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Mapping, Sequence
 from contextlib import aclosing

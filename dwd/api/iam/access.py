@@ -4,8 +4,6 @@ Invariants: the grant is an attribute of a user, which only an operator sets. No
 administrator, a user with the grant, or a user that the cluster or a directory manages.
 """
 
-from __future__ import annotations
-
 from dwd.api.iam.names import PREDEFINED
 from dwd.base.errors import PermissionDenied
 from dwd.meta.core.control.iam.details import IAM_API

@@ -1,7 +1,5 @@
 """Lists the supported actions, each with its function and its parameters. Any other parameter is refused."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Awaitable, Callable
 from functools import partial

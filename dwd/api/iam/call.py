@@ -1,7 +1,5 @@
 """Defines `Call`, through which an action finds, changes and lists entities."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Creates, describes, lists, tags and deletes users, groups, roles and managed policies."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from functools import partial

@@ -3,8 +3,6 @@
 Invariant: a request sees every change that any node of the region acknowledged before it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Awaitable, Callable, Mapping

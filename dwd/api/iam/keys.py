@@ -1,7 +1,5 @@
 """The actions on access keys."""
 
-from __future__ import annotations
-
 from dwd.api.admin import users
 from dwd.api.admin.points import PERSONAL_KEYS
 from dwd.api.iam import access

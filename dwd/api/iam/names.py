@@ -1,7 +1,5 @@
 """Formats ARNs, and defines the policies whose ARNs are in the account `aws`."""
 
-from __future__ import annotations
-
 import json
 
 from dwd.meta.core.control.iam.details import PATH

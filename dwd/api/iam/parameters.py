@@ -3,8 +3,6 @@
 Source: AWS IAM API Reference, version 2010-05-08.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable
 from urllib.parse import parse_qsl

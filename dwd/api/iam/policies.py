@@ -1,7 +1,5 @@
 """The actions on inline policies, attachments and policy versions."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from urllib.parse import quote
 

@@ -1,7 +1,5 @@
 """Applies and shows the trust policies of roles."""
 
-from __future__ import annotations
-
 import json
 import secrets
 from contextlib import suppress

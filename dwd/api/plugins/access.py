@@ -6,8 +6,6 @@ declare who may call it, with the option in proto/dwd/admin/v1/options.proto. A 
 Only admins may create join tokens for new nodes, because whoever runs a node holds the cluster's keys.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

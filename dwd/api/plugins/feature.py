@@ -5,8 +5,6 @@ A declaration is plain data, so tools can read it without a running node. It ref
 node's `FeatureContext`. The callable may be async, and runs once on each node.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import field
 from typing import Any

@@ -5,8 +5,6 @@ Invariants:
 * Only admins may manage jobs of an unregistered kind.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

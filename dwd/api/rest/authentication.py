@@ -7,8 +7,6 @@ While the replica is stale, tokens are accepted only for status and recovery ope
 a quorum. `dwd.api.plugins.access` makes the same exception for operators' certificates.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Protocol
 

@@ -1,7 +1,5 @@
 """Assembles the REST API, and its OpenAPI description at GET /api/v1/openapi.json."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from functools import cache
 from types import MappingProxyType

@@ -3,8 +3,6 @@
 A handler returns a `dwd.api.s3.exchange.Reply`.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import re

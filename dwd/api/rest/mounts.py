@@ -3,8 +3,6 @@
 The mounted handler authenticates those requests itself.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Protocol
 

@@ -1,7 +1,5 @@
 """The REST server's options and their defaults."""
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Mapping
 from dataclasses import field, replace

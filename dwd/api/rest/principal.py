@@ -1,7 +1,5 @@
 """The identity of an authenticated caller, in the forms that the node's components need."""
 
-from __future__ import annotations
-
 from dwd.base.frozen import frozen
 from dwd.meta.core.control.api_tokens import ACT_AS_USERS
 from dwd.meta.core.control.rows import TokenRole, TokenScope

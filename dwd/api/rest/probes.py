@@ -1,7 +1,5 @@
 """Serves /health/... and /metrics for monitoring. These paths need no token and reveal nothing about objects."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 

@@ -7,8 +7,6 @@ oldest text are aborted. A client that never finishes reading therefore neither 
 Bucket names are hidden from clients on other machines, unless the settings allow them.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator
 from dataclasses import dataclass

@@ -7,8 +7,6 @@ Invariants: every response carries X-Request-Id. Every failure is reported as a 
 never waits for a client longer than `idle_seconds`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import Awaitable, Callable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Metrics and logs for REST requests. This module sees only the ids of tokens, never their secrets."""
 
-from __future__ import annotations
-
 import structlog
 
 from dwd.api.s3.telemetry import ONLY_COUNTED, AccessRecord, finish_trace, offer_to_traces

@@ -1,7 +1,5 @@
 """Keeps a part of each limit of the admin listener free of console users, so that operators always get in."""
 
-from __future__ import annotations
-
 from dwd.api.rest.options import RestOptions
 from dwd.api.s3.request_limiter import Ticket
 

@@ -4,8 +4,6 @@ Lines are buffered in memory, so a crash loses the latest ones. Delivery on AWS 
 its own log objects. It acts as the owner of the logged bucket, so that owner needs write access to the target bucket.
 """
 
-from __future__ import annotations
-
 import math
 import secrets
 from collections import Counter, deque

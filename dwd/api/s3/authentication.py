@@ -6,8 +6,6 @@ Hazard: `Identity.signing` is None for anonymous and SigV2 requests, so the chun
 be verified. Such a request must not have a body with signed chunks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import partial

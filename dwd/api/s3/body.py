@@ -17,8 +17,6 @@ task, which is not canceled when the client is slow. If a partly filled block is
 current read and keeps those bytes for the next buffer.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from concurrent.futures import Executor

@@ -5,8 +5,6 @@ trace in the audit log or in the limits on guessing. It shows only what an error
 A node that is out of service answers too, so that a region can be tried before a failback.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from dwd.api.s3.core.head import RequestHead

@@ -1,7 +1,5 @@
 """Decides whether a plus sign in x-amz-copy-source is a plus, as in MinIO, or a space, as in AWS."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Answers CORS preflight requests, and adds CORS headers to replies."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Bounds the memory of large XML and JSON bodies, which must arrive whole before they can be parsed."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 

@@ -1,7 +1,5 @@
 """Renders an error in the format that the client expects: S3 XML, STS XML, MinIO's JSON, or an HTML page."""
 
-from __future__ import annotations
-
 from dwd.api.s3.core.routing import Operation
 from dwd.api.s3.core.sigv4 import is_signed_for_iam
 from dwd.api.s3.errors import S3Error, error_document, error_headers, s3_error

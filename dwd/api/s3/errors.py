@@ -6,8 +6,6 @@ devices, are replaced. A client thus learns what to do, but not which node faile
 Source: AWS "Error responses" (list of error codes), and MinIO's cmd/api-errors.go.
 """
 
-from __future__ import annotations
-
 from dwd.api.s3.core.versions import deletion_headers
 from dwd.base import errors
 from dwd.base.card_numbers import mask_card_numbers

@@ -1,7 +1,5 @@
 """The request and reply types of S3 handlers, independent of any HTTP library."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from concurrent.futures import Executor
 from contextlib import AbstractAsyncContextManager

@@ -1,7 +1,5 @@
 """Interfaces for forwarding S3 requests: from a gateway worker process to the daemon, or to another region."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Awaitable, Callable
 from typing import Protocol

@@ -3,8 +3,6 @@
 It also maps each S3 operation to its effect: a category, such as read or list, that decides which checks apply.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Mapping
 
 from dwd.api.s3.core.head import RequestHead

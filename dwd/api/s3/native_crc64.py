@@ -1,7 +1,5 @@
 """Computes CRC-64/NVME at memory speed and without the GIL, using the ISA-L library that pyeclib ships."""
 
-from __future__ import annotations
-
 import ctypes
 
 from dwd.base.buffer_address import address_of

@@ -6,8 +6,6 @@ Small objects are sent in one piece.
 Source: RFC 9110 section 13.2.2 (conditions take precedence over the range), 13.1.5 (If-Range).
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import field, replace
 from typing import Protocol

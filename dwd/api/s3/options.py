@@ -1,7 +1,5 @@
 """The S3 server's options and their defaults."""
 
-from __future__ import annotations
-
 import ssl
 from dataclasses import field
 

@@ -4,8 +4,6 @@ Requests and Raft share one event loop. With fewer concurrent requests, each loo
 more often. No request is rejected, because a client that retries costs more than one that waits.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 

@@ -7,8 +7,6 @@ Reads yield only while there are no writes and no large transfers. Those make an
 would wait for them once more at each step.
 """
 
-from __future__ import annotations
-
 from dwd.api.s3.request_limiter import RequestLimiter
 from dwd.net.http.limiter import ConnectionLimiter
 

@@ -3,8 +3,6 @@
 Source: AWS "Request redirection and the REST API".
 """
 
-from __future__ import annotations
-
 from urllib.parse import quote, urlencode
 
 from dwd.api.s3.core.locations import object_path

@@ -1,7 +1,5 @@
 """Describes refused S3 requests for the refusal log. It keeps no signature, token, query or object key."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from urllib.parse import unquote

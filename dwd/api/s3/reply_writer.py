@@ -1,7 +1,5 @@
 """Writes replies to the connection, with back-pressure and an idle timeout."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Callable

@@ -12,8 +12,6 @@ Invariant: an admitted request never waits for a slot again. It is never disconn
 maintains the minimum rate.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 

@@ -8,8 +8,6 @@ Invariants: every response has x-amz-request-id. A connection is reused only if 
 is known. No wait for a client exceeds `idle_seconds`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 import socket

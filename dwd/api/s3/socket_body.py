@@ -5,8 +5,6 @@ This happens even with an empty body. So the first read sends `100 Continue` whe
 handler never reads the body of such a request, the server closes the connection instead of reusing it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from functools import cached_property
 

@@ -1,7 +1,5 @@
 """Opens the sockets of the S3 port."""
 
-from __future__ import annotations
-
 import socket
 
 from dwd.api.s3.options import GatewayOptions

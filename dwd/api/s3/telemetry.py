@@ -1,7 +1,5 @@
 """Records metrics, traces and logs for S3 requests. Object keys are logged, but secrets and signatures never are."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Describes what is wrong in a cluster file, with the likely fix. No message quotes a value, which may be a secret."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from difflib import get_close_matches

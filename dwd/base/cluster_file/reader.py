@@ -1,7 +1,5 @@
 """Reads cluster files into one document, resolves their secrets, and finds the line of each problem."""
 
-from __future__ import annotations
-
 import json
 import os
 import stat

@@ -3,8 +3,6 @@
 The models check only the shape. The parsers of the S3 API check the rest.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from html import escape

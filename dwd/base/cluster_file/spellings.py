@@ -1,7 +1,5 @@
 """Lets cluster files spell choices, booleans and numeric names as dwctl's arguments can. See docs/scripting.md."""
 
-from __future__ import annotations
-
 from enum import Enum
 from functools import cache
 from types import NoneType, UnionType

@@ -1,7 +1,5 @@
 """Fits the JSON of a large configuration into one message of the admin API."""
 
-from __future__ import annotations
-
 import zlib
 from typing import Any
 

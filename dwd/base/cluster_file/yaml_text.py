@@ -4,8 +4,6 @@
 silently change a name or a tag with such a value.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

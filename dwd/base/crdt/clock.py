@@ -14,8 +14,6 @@ Source: Kulkarni et al. 2014, "Logical physical clocks"; Almeida et al. 2014, "S
 tracking".
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from dwd.base.errors import Unavailable

@@ -10,8 +10,6 @@ Hazard: sums detect accidental differences, but not a malicious region.
 Source: Bellare and Micciancio 1997, "A new paradigm for collision-free hashing" (AdHash).
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import zlib

@@ -10,8 +10,6 @@ other map.
 Source: Bieniusa et al. 2012, "An optimized conflict-free replicated set".
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any

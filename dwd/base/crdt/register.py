@@ -10,8 +10,6 @@ drop the loser's data without a conflict record.
 Source: Shapiro et al. 2011, "A comprehensive study of convergent and commutative replicated data types", 3.2.1.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.base.crdt.clock import Vector, covers, lowest_dot, region_of, vector_of

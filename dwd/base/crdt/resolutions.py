@@ -13,8 +13,6 @@ conflict records. A resolution never restores a version that is in a trace's ver
 after such a resolution, the resolution is retracted.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.base.crdt.clock import covers, dot_at, region_of, vector_of

@@ -7,8 +7,6 @@ the owner. A bucket that still has its first owner has no such document.
 the owner, because a region of release 1.5 changes the owner without it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 OWNERS, OWNER_GRANT = "owners", "owner-grant"

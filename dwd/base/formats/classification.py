@@ -10,8 +10,6 @@ that apply to all buckets.
 Invariant: an object has the classes of all labels that match it. Adding a label therefore never removes protection.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from enum import StrEnum
 from functools import lru_cache

@@ -3,8 +3,6 @@
 Hazard: the names of frameworks, checks and states appear in stored histories and in reports. They must not change.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import Protocol
 

@@ -11,8 +11,6 @@ the SHA-256 of all preceding bytes. So nobody can add content that one zip reade
 Invariants: no member is unpacked beyond its signed size. The manifest has no signed size, so it has a fixed limit.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

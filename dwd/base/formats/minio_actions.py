@@ -6,8 +6,6 @@ right to read or write a bucket's policy also covers ACLs and those bucket setti
 Source: authorizeRequest and the S3 handlers in minio/minio, and ActionSet.Match in minio/pkg.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Set
 from fnmatch import fnmatchcase
 from functools import lru_cache

@@ -3,8 +3,6 @@
 Source: getConditionValues in minio/minio, and the package policy/condition of minio/pkg.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any
 

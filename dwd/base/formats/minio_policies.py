@@ -9,8 +9,6 @@ Invariant: if an exact translation is impossible, the result allows less. `descr
 Source: Statement.IsAllowed, BPStatement.IsAllowed and Resource.Match in minio/pkg.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator
 from typing import Any

@@ -12,8 +12,6 @@ lines. Its message is "dwd report 2 pdf", a newline, and the whole file without 
 ended a PDF with "% signature HEX %%EOF" and signed it like the other formats. Such files still verify.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Awaitable, Callable
 

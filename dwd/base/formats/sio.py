@@ -4,8 +4,6 @@ A chunk is up to 16 KiB of ciphertext and a tag of 16 bytes. Its nonce ends in i
 bytes. Its associated data is a byte that marks the last chunk, and the tag of an empty chunk with number 0.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 

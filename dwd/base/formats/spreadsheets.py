@@ -3,8 +3,6 @@
 Source: RFC 4180; CWE-1236.
 """
 
-from __future__ import annotations
-
 import re
 
 _SIGNS = r"\-+=@\uff0d\uff0b\uff1d\uff20"

@@ -1,7 +1,5 @@
 """Renders the signed part of a report file. `dwd.base.formats.signed_reports` adds the signature."""
 
-from __future__ import annotations
-
 import json
 
 from dwd.base.json_form import to_json

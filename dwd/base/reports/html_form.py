@@ -1,7 +1,5 @@
 """Renders a report as a single HTML page without scripts or external resources."""
 
-from __future__ import annotations
-
 import html
 from collections.abc import Iterator
 

@@ -3,8 +3,6 @@
 Source: GitHub Flavored Markdown, "Tables" and "Backslash escapes".
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -3,8 +3,6 @@
 Hazard: do not use reportlab's Paragraph class. It interprets text as markup, which can load files.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from functools import partial

@@ -3,8 +3,6 @@
 The HTML, Markdown and PDF renderers each lay out a `Sheet` and escape all of its text.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from dwd.base.frozen import frozen

@@ -1,7 +1,5 @@
 """Declares the setting that renames a cluster. `Topology.cluster` has the name that is in effect."""
 
-from __future__ import annotations
-
 import re
 
 from dwd.base import gates

@@ -6,8 +6,6 @@ default of the cluster's customer tier, the cluster-wide value, and the value fo
 Invariant: resolving never fails. An unparsable value, perhaps written by a newer daemon, counts as not set.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Protocol

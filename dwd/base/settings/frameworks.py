@@ -5,8 +5,6 @@ They are in `dwd.base` because the APIs, the audit log and data classification a
 Invariants: a bucket cannot opt out of a framework that the cluster has enabled.
 """
 
-from __future__ import annotations
-
 from dwd.base.formats.compliance import Framework, Scope
 from dwd.base.settings.declaration import Level, Setting, Stored
 from dwd.base.settings.keys import split_key

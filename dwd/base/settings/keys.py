@@ -9,8 +9,6 @@ Hazard: these key formats must not change, because the control group's Raft comm
 format differs from the others, but must stay because earlier releases read it.
 """
 
-from __future__ import annotations
-
 import re
 from enum import StrEnum
 

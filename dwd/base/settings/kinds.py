@@ -3,8 +3,6 @@
 Invariant: parsing the text that `store` returns gives back the original value.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Mapping
 

@@ -4,8 +4,6 @@ Invariant: a change is rejected only for problems that it causes. Existing confl
 an upgrade, never block a change.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any
 

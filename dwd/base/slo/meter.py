@@ -4,8 +4,6 @@ The meter runs for every request, so it must be cheap. It never reads a clock: t
 Invariant: the meter's memory use depends only on the objectives, and does not grow with the number of buckets.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 

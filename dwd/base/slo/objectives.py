@@ -1,7 +1,5 @@
 """Defines service level objectives, and the default objectives of each customer tier."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from enum import StrEnum
 from typing import NamedTuple, assert_never

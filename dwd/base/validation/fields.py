@@ -4,8 +4,6 @@ Declare each field at module level, beside the code that reads it. Fields are re
 validate` can list the fields of all packages.
 """
 
-from __future__ import annotations
-
 import difflib
 from collections.abc import Mapping
 from dataclasses import field

@@ -6,8 +6,6 @@ Invariants: names in an object are unique; strings have no lone surrogates; numb
 Source: RFC 8259; RFC 7493 (I-JSON), sections 2.1 to 2.3.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from json import JSONDecodeError, JSONDecoder

@@ -3,8 +3,6 @@
 Source: RFC 9110 sections 8.3 and 12.5.1; RFC 6839 (structured syntax suffixes: `image/svg+xml`).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 

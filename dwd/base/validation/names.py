@@ -1,7 +1,5 @@
 """Rules for names used in metric labels, certificates, tables and commands: short, lowercase and without spaces."""
 
-from __future__ import annotations
-
 from dwd.base.validation.rules import NO_CONTROLS, UTF8, Rule, length_rule, pattern_rule
 
 NAME_CHARACTERS_MAX = 63

@@ -4,8 +4,6 @@ Source: AWS "Naming Amazon S3 objects". Read from left to right, a valid key nev
 elements. The alternative encodings are from OWASP "Path traversal".
 """
 
-from __future__ import annotations
-
 import unicodedata
 from urllib.parse import unquote
 

@@ -5,8 +5,6 @@ pattern's size. A text is rejected if its length times that size exceeds WORK_MA
 Source: Cox, "Regular expression matching can be simple and fast".
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from dwd.base.errors import InvalidArgument

@@ -4,8 +4,6 @@ Only callers whose token bucket is not full are tracked, up to CALLERS_MAX of th
 is forgotten, so its next request starts with a full bucket.
 """
 
-from __future__ import annotations
-
 import math
 from collections import OrderedDict
 

@@ -3,8 +3,6 @@
 Invariant: every rule runs in linear time, whatever the input.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 

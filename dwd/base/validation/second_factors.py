@@ -3,8 +3,6 @@
 They are accepted with a warning, because each provider defines its own levels, but reports do not count them.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

@@ -5,8 +5,6 @@ types must agree. Otherwise the check only distinguishes text from binary data.
 Source: WHATWG "MIME Sniffing", sections 5 to 7; the format specifications for types that browsers do not know.
 """
 
-from __future__ import annotations
-
 import re
 
 from dwd.base.decoding import choose_encoding

@@ -10,8 +10,6 @@ An open breaker is advisory. Without an alternative the device is used anyway, a
 Source: Nygard, "Release It!", 2007.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import Enum
 from typing import assert_never

@@ -3,8 +3,6 @@
 Scrubs and compactions add to the queue. `BadFragmentWorker` finds the blocks that the fragments belong to.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from dwd.base.frozen import frozen

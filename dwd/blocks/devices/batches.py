@@ -4,8 +4,6 @@ The device reads a request's fragments in disk order (`dwd.blocks.devices.volume
 timestamp, so fragments with close IDs are mostly close on the disk too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from dwd.base.errors import Corrupt, DwError, NotFound

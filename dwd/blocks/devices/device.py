@@ -18,8 +18,6 @@ The device handles faults as follows:
   Reads, deletes and compaction continue.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Sequence

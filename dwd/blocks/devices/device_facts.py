@@ -1,7 +1,5 @@
 """Defines the options, states and statistics of a device, which is one disk that stores fragments."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from enum import Enum
 from pathlib import Path

@@ -3,8 +3,6 @@
 The index records where each fragment is. If it is damaged, it is rebuilt from the volumes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import shutil

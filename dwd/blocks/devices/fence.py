@@ -9,8 +9,6 @@ The device's fence is stored in `fence.json` as {"epoch": N}. A damaged file is 
 sets the fence again, from the control group's list of layouts.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from pathlib import Path

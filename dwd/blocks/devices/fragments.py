@@ -4,8 +4,6 @@
 other nodes. `FragmentRouter` passes each operation to whichever of the two can reach the device.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from enum import IntEnum
 from typing import Protocol, runtime_checkable

@@ -1,7 +1,5 @@
 """Lists the fragments that a device stores for a set of blocks, and optionally verifies their checksums."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Hosts the devices that run in this process, and their scrub, index and compaction workers."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from concurrent.futures import Executor

@@ -8,8 +8,6 @@ be hidden once the disk is mounted again. A device without a marker file therefo
 call to `format_device` creates a marker.
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import json

@@ -14,8 +14,6 @@ Urgent repairs, for blocks that one more loss would make unreadable, have their 
 feedback never slows them below URGENT_SHARE of CEILING_BYTES, because data loss is worse than latency.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import AsyncIterator, Callable, Mapping

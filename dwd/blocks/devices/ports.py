@@ -3,8 +3,6 @@
 The code that serves a device runs either in the daemon or in a separate process.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from typing import Protocol
 

@@ -9,8 +9,6 @@ write or delete, a block also briefly has no row. A fragment therefore counts as
 for SETTLE_SECONDS. An orphan whose header is unreadable counts for every bucket.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections import deque
 from collections.abc import Callable, Container, Sequence

@@ -5,8 +5,6 @@ that an operator requested runs as fast as that throttle allows. The operator ca
 bypasses the throttle.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from dataclasses import replace
 

@@ -15,8 +15,6 @@ Source: Bairavasundaram et al. 2007, "An Analysis of Latent Sector Errors in Dis
 by reading, and most show in the first scrub after they arise.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import json
 from bisect import bisect_left

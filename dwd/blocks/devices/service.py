@@ -3,8 +3,6 @@
 Repair and verification bypass the page cache for large fragments. That saves a copy, and evicts no client data.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Sequence
 from contextlib import asynccontextmanager, nullcontext

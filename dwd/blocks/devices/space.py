@@ -1,7 +1,5 @@
 """Tracks a device's free space, the part of it that clients may not use, and how long the device has been full."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import structlog

@@ -1,7 +1,5 @@
 """Metrics for this node's devices."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
 

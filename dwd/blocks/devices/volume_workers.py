@@ -4,8 +4,6 @@ A volume is an append-only file of fragments. It is sparse if much of its data h
 live fragments out of a sparse volume, and is more aggressive when space is low.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial

@@ -5,8 +5,6 @@ that the cluster has, so its choice can change. The rules are in `dwd.blocks.pla
 applies them to the cluster's current state.
 """
 
-from __future__ import annotations
-
 from dwd.base.blocks import StoredBlock
 from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId

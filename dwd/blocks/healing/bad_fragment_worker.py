@@ -5,8 +5,6 @@ metadata shard has the block's row, and asks every shard. It marks the fragment 
 happens even if this node fails. A corrupt fragment that no shard refers to is deleted.
 """
 
-from __future__ import annotations
-
 import structlog
 
 from dwd.base.blocks import Owner

@@ -1,7 +1,5 @@
 """Updates the metadata rows of many repaired blocks with a single command to their shard."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from dwd.base.errors import DwError

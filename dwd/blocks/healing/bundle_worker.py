@@ -9,8 +9,6 @@ meanwhile. The old block is garbage-collected once it has no members. A reader t
 reloads the object's metadata (`dwd.objects.read`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from itertools import accumulate

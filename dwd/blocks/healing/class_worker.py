@@ -5,8 +5,6 @@ readable, and concurrent reads, deletes and repairs are unaffected (dwd.blocks.h
 stored in a remote tier (another S3 server), the blocks are moved there.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import partial

@@ -1,7 +1,5 @@
 """Groups the parts of a node's block repair (healing) that operators inspect and control."""
 
-from __future__ import annotations
-
 from dwd.base.frozen import frozen
 from dwd.blocks.devices.pacing import Pacing
 from dwd.blocks.healing.heal_queue import HealQueue

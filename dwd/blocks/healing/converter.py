@@ -8,8 +8,6 @@ back. Unlike a client write, a conversion never uses a substitute for a device t
 outage therefore cannot leave a block less protected.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Holds the totals from a scan of block metadata: block health, pending repairs, and fragment moves per device."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field

@@ -8,8 +8,6 @@ list of devices. A position in that list is a slot. Layouts without the given de
 almost free as the drain finishes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from typing import Protocol
 

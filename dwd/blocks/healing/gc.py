@@ -4,8 +4,6 @@ Blocks in remote tiers (other S3 servers) are collected too. Such a block keeps 
 confirms the deletion.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict, deque
 from collections.abc import Mapping, Sequence

@@ -5,8 +5,6 @@ later queues the dropped blocks again. That scan goes in the order of block IDs,
 therefore leave most repairs to it (`postpone`).
 """
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 from collections.abc import Callable, Container, Iterable, Iterator

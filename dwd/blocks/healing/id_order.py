@@ -7,8 +7,6 @@ parts of the table (`BlocksAfter`), which costs about the same for each ID howev
 Hazard: an entry says how its row was when the window was read. Read the row again before acting on it.
 """
 
-from __future__ import annotations
-
 import struct
 from bisect import bisect_right
 from collections import deque

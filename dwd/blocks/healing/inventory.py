@@ -7,8 +7,6 @@ The counters ignore storage classes, so a candidate may be a false alarm: its st
 A background scan of the blocks finds such candidates and marks them as *exempt*.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection
 from contextlib import suppress

@@ -25,8 +25,6 @@ Hazard: a writer's clock must not be ahead of the shard's by more than a quarter
 block ids look too recent, and the shard could commit a block whose fragments were already removed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Protocol
 

@@ -9,8 +9,6 @@ The check uses only the devices' indexes, which a large shard goes through in th
 Fragments are read only to recover a block that is otherwise unreadable.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence

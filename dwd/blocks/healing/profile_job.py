@@ -19,8 +19,6 @@ The remaining time is estimated from the blocks converted so far. Shards can dif
 itself. Within a shard, the scan meets blocks in random order.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Mapping, Sequence

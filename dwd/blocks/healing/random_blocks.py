@@ -7,8 +7,6 @@ A draw thus reads about one in 65,536 of the shard's rows beyond those that it r
 10 million objects or 32 TiB, which is under 20 million blocks, and so about 300 such rows in one query.
 """
 
-from __future__ import annotations
-
 from dwd.base.blocks import get_placement_bits
 from dwd.base.clock import Clock, Rng
 from dwd.base.ids import BlockId, GroupId

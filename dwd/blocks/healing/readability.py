@@ -4,8 +4,6 @@ A range can be read if enough fragments are left to decode its block, or if the 
 are left. So a small object can outlive the rest of its bundle.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Sequence, Set
 from enum import IntEnum

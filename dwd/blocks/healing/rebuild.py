@@ -12,8 +12,6 @@ Invariants:
 * The orders of all leaders share one memory budget. Urgent orders have a separate one, of half its size.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AsyncExitStack

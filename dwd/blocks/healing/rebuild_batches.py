@@ -8,8 +8,6 @@ Invariants:
 * A request whose time to begin has passed goes first for one batch, so no leader starves.
 """
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 from collections import deque

@@ -1,7 +1,5 @@
 """Keeps the repair rates that the setting `heal.deadline` requires of the devices up to date."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence, Set
 from contextlib import suppress

@@ -3,8 +3,6 @@
 The leader of a metadata shard sends the request to the node that will store the fragments.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Protocol
 

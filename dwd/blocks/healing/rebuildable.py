@@ -4,8 +4,6 @@ The placement tables (layouts) and the redundancy profiles in use are usually en
 are examined only if a layout shows that some of them could be lost.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Set
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Asks devices which fragments they actually hold, instead of trusting the metadata or damage reports."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from enum import Enum
 

@@ -12,8 +12,6 @@ A reader that has the old row can use the old fragments until garbage collection
 then looks up the row again (dwd.objects.read).
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from enum import Enum

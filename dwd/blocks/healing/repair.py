@@ -12,8 +12,6 @@ These invariants make it safe to interrupt a repair, or to run several at once:
 * The shard refuses a change whose copies were written too long ago (meta.repair_too_old).
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace

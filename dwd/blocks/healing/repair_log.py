@@ -8,8 +8,6 @@ log.
 Threads: `record` runs on the event loop. `flush` and `find` run on worker threads, one at a time.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

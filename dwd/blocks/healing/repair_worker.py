@@ -4,8 +4,6 @@ A failed repair is deferred with a reason and retried later, so it never blocks 
 in the repair log.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter, deque
 from collections.abc import Callable, Mapping, Sequence

@@ -10,8 +10,6 @@ checked, so it suspects every device that came up within the last day.
 Hazard: a sample misses a device that lacks only a few of its fragments. The scan finds those later.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 

@@ -11,8 +11,6 @@ What a block needs depends only on its partition, its scheme, its layout and its
 has only thousands of different answers. Rows that are stored alike are therefore assessed once.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -10,8 +10,6 @@ delete it. This module is the only exception. If the sweep does delete the copy,
 no worse than before.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace

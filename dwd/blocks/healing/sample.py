@@ -5,8 +5,6 @@ then compares each fragment with a fresh encoding. A scrub shows only that each 
 that the fragments together form the block.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -7,8 +7,6 @@ count may overstate the damage, but it never understates it. Without one, the fi
 so they resume after a restart. `dwd.blocks.healing.presence` does the checking.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Hashable, Iterator
 from dataclasses import dataclass, field

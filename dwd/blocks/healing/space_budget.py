@@ -4,8 +4,6 @@ A device reports that it is short of space only after some seconds. Meanwhile, e
 add no protection only its own share of the space above the limit.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import Counter

@@ -1,7 +1,5 @@
 """Exports the metrics of block repair (healing) for the metadata shards that this node leads."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import ExitStack
 

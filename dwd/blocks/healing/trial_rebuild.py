@@ -5,8 +5,6 @@ Invariants:
 * Nothing is written, and no fragment is reported for repair.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence, Set
 from dataclasses import dataclass, field, replace
 from statistics import median_low

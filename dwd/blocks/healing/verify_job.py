@@ -4,8 +4,6 @@ Missing and corrupt fragments are reported to repair immediately. The job's save
 position and the counts so far. Another node can therefore resume the job without counting anything twice.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import json
 from collections.abc import Mapping

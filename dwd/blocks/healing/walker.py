@@ -15,8 +15,6 @@ A count from before a loss never stands for the present (`dwd.blocks.healing.sha
 cluster-wide state in the control Raft group wakes the worker.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager

@@ -3,8 +3,6 @@
 If the object is deleted, its metadata shard removes the list. The copy lets a running read finish anyway.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import struct

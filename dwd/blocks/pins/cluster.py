@@ -3,8 +3,6 @@
 A node pins the blocks that its running reads need, so that garbage collection does not delete them.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass

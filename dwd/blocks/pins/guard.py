@@ -3,8 +3,6 @@
 A running read *pins* the blocks that it needs, which makes garbage collection keep them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 

@@ -4,8 +4,6 @@ A running read pins the blocks that it needs, so that garbage collection keeps t
 and by their gateway worker processes, which serve S3 requests.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 
 from dwd.base.frozen import frozen

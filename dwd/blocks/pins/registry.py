@@ -7,8 +7,6 @@ Hazard: garbage collection waits only for a fixed delay before it deletes an unr
 within that delay after reading the object's metadata, or its blocks may already be gone.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from contextlib import suppress

@@ -11,8 +11,6 @@ failure. In a cluster of one node, every fragment adds protection. So does any f
 device failure, unless a node that should have a fragment is down.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Hashable, Iterable, Mapping, Sequence
 

@@ -1,7 +1,5 @@
 """The survival goal of a bucket: the kind of failure domain whose loss its objects must survive."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import AsyncIterator

@@ -3,8 +3,6 @@
 A layout is the table that assigns blocks to devices.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from dwd.base.policy import Policy

@@ -6,8 +6,6 @@ is left, and marked so that repair adds the second copy.
 Invariant: a bucket that demands two copies is never written this way, whatever the setting says.
 """
 
-from __future__ import annotations
-
 from enum import Enum, StrEnum
 
 from dwd.base.policy import AUTO, Goal, Policy

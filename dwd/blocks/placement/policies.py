@@ -4,8 +4,6 @@ The result depends on the cluster's settings, and on the failure domains of a la
 devices). The `auto` profile adapts to those domains, so a new layout can cause blocks to be re-encoded (converted).
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import replace
 

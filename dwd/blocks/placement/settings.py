@@ -1,7 +1,5 @@
 """The cluster settings that control where and how blocks are stored."""
 
-from __future__ import annotations
-
 from dwd.base.policy import AUTO
 from dwd.base.settings.declaration import Level, Setting
 from dwd.base.settings.kinds import SWITCH, Kind, OrWord

@@ -4,8 +4,6 @@ A layout is the table that assigns blocks to devices. A profile is the redundanc
 is how a block is actually stored.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Iterable

@@ -4,8 +4,6 @@ A layout is one version (epoch) of the table that assigns blocks to devices. The
 copy of the cluster-wide state. Tests use an in-memory fake.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Mapping, Sequence
 from enum import Enum, IntEnum
 from typing import Protocol

@@ -10,8 +10,6 @@ request is safe to repeat. Without the resend, changing the routes to all nodes 
 devices.
 """
 
-from __future__ import annotations
-
 import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Sequence

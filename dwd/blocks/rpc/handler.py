@@ -7,8 +7,6 @@ Invariants:
 * Responses are produced only as fast as the peer accepts them.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Awaitable, Iterator, Sequence
 from contextlib import contextmanager

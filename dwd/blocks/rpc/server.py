@@ -1,7 +1,5 @@
 """The gRPC service of this node's fragments. Register it with `FragmentServer(...).add_to(rpc_server)`."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Any
 

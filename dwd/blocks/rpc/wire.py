@@ -40,8 +40,6 @@ In these formats:
   a purge, and a repeated request polls its progress.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Sequence
 from enum import IntEnum

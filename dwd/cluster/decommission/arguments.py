@@ -1,7 +1,5 @@
 """Validates the arguments of node jobs, and encodes the data that a job's plan passes to its steps."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from dataclasses import asdict

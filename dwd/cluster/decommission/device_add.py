@@ -4,8 +4,6 @@ A replacement adds the new disk, and then drains and retires the old one. So it 
 dead, the job waits until repair has rebuilt its data.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 

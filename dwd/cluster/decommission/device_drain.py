@@ -7,8 +7,6 @@ returns the device to service. The drain has two steps:
 2. "move its data" waits until no block has a fragment on the device.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """Helpers for device jobs: they resolve the device argument and collect what nodes report about devices."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Mapping
 from typing import Protocol

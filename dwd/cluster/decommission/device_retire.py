@@ -3,8 +3,6 @@
 If forced, it also removes a device that stores data. That data is rebuilt where enough other fragments exist.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from dwd.base.errors import Conflict, DwError, SafetyRefused, Unavailable

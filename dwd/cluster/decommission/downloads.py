@@ -4,8 +4,6 @@ A download can continue after its object is deleted. Repair does not move the bl
 download could fail if the devices were removed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import replace
 

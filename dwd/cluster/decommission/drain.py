@@ -9,8 +9,6 @@ The drain has these steps:
 4. "note that it is drained" marks the node DRAINED, after which it can be removed or undrained.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from dwd.base.errors import Conflict, InvariantViolation, Unavailable

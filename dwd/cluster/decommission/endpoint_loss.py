@@ -4,8 +4,6 @@ It goes by the nodes that each region has reported to reach (`dwd.meta.region_ro
 reported, it matches this region's endpoints with the addresses of the listeners.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence, Set
 
 from dwd.base.frozen import frozen

@@ -1,7 +1,5 @@
 """Collects the cluster state from which node jobs are planned."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from functools import partial

@@ -6,8 +6,6 @@ computes a data layout without the node (`blocks.layout`). If layouts are manage
 itself.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 

@@ -11,8 +11,6 @@ If the job is forced, a running node that has data is treated as dead. The job t
 once their rebuild stops making progress.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from dwd.base.errors import Conflict, InvariantViolation, SafetyRefused

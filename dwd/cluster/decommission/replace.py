@@ -9,8 +9,6 @@
 6. "forget its replicas" waits until no Raft group has any member on the old node.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from dwd.base.errors import Conflict, InvalidArgument, InvariantViolation, SafetyRefused

@@ -5,8 +5,6 @@ sends idempotent requests and sums up the progress. If the job is canceled, the 
 remaining data at its usual pace.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 

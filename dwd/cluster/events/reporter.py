@@ -15,8 +15,6 @@ when the repair queue is empty and no block was repaired for QUIET_SECONDS. A ru
 produces no events. It appears only in the repair log (`dwctl heal list`), which lists every block.
 """
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field

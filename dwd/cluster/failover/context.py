@@ -1,7 +1,5 @@
 """The dependencies and steps that the failover jobs inside a region share."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 from typing import Protocol
 

@@ -13,8 +13,6 @@ The nodes keep their replicas and their data throughout, so nothing is copied. T
 that the only voter of two nodes hands its votes to the other in step 3. Canceling the job returns them to service.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Literal

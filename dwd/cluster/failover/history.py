@@ -4,8 +4,6 @@ Invariant: if two failover jobs start at once, the job with the higher id fails 
 indexes in the log of the control Raft group, so both jobs agree on their order.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 

@@ -5,8 +5,6 @@ Otherwise the leader balancer would move the leaderships back at once. The only 
 with its leaderships, and they stay with the other node.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import replace

@@ -8,8 +8,6 @@ Hazard: a transfer does not check that the requesting node still runs the job. I
 late request from the former node can move a leadership again. It does no other harm.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Iterable, Sequence
 

@@ -3,8 +3,6 @@
 The listeners stop accepting clients when the node is failed over or is stopping.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from dwd.base.admission import Admission

@@ -8,8 +8,6 @@ compare-and-swap. If an old and a new leader both try to start a job, only one o
 dies between the deduction and the start, the only harm is some wasted budget.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Finds unfinished split, merge and move jobs. Only one such job may work on a shard at a time."""
 
-from __future__ import annotations
-
 from dwd.base.errors import Conflict
 from dwd.base.ids import GroupId, JobId, job_name
 from dwd.base.numbers import parse_number

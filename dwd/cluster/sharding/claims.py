@@ -9,8 +9,6 @@ Invariant: the queried shards and the owner are taken from the same shard map. A
 merged rejects the request, so an outdated map cannot hide a user of the block.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Groups the sharding components of a node."""
 
-from __future__ import annotations
-
 from dwd.base.frozen import frozen
 from dwd.cluster.sharding.balancer_worker import BalancerWorker
 from dwd.cluster.sharding.gauges import Gauges

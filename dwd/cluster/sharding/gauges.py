@@ -1,7 +1,5 @@
 """Measures the load and size of this node's replicas, without waking idle Raft groups."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from dwd.base.clock import Clock

@@ -6,8 +6,6 @@ Invariants:
 * A shard that has the newest rows of some key is never counted as replaced before another shard has those rows.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The job "shard.merge": one new shard takes over the keys of two adjacent shards (docs/architecture.md#shards)."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from dwd.base.errors import Conflict, InvalidArgument, SafetyRefused

@@ -9,8 +9,6 @@ job fails.
 Invariant: the previous pin is restored if the job is canceled or its target becomes unavailable.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from dwd.base.clock import Clock

@@ -15,8 +15,6 @@ Invariants:
 * A parent is dropped only when its children serve, and the other voters have had time to create them.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress

@@ -4,8 +4,6 @@ The old shards are called parents, and the new ones children. A parent is *close
 requests. `dwd.cluster.sharding.resharder` does the work on each Raft voter.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """The job "shard.split", which replaces one shard with two new shards (docs/architecture.md#shards)."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from dwd.base.errors import InvalidArgument

@@ -3,8 +3,6 @@
 The state consists of past decisions, the daily budget of moved keys, and each shard's daily and weekly load patterns.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Mapping

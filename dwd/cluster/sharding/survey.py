@@ -1,7 +1,5 @@
 """Asks the nodes about their shards, and puts the answers together."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 from typing import Protocol
 

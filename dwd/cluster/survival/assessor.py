@@ -4,8 +4,6 @@ A survival goal names the kind of failure domain, such as a zone, whose loss a b
 works during an outage. The snapshot then omits the nodes and shards that time out, and records that they are missing.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace

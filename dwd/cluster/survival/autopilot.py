@@ -6,8 +6,6 @@ Invariants:
 * If a removal failed or an operator canceled it, autopilot does not retry until the node has been up again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

@@ -7,8 +7,6 @@ An expired notice is kept while its node is down. Autopilot removes a dead node 
 maintenance ends, so it needs the notice's end time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 

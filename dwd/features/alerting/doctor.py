@@ -1,7 +1,5 @@
 """Checks that alerts would reach someone."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import field
 

@@ -4,8 +4,6 @@ Rules on current values share one call to each node. Rules that forecast or dete
 less often.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import defaultdict

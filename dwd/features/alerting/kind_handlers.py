@@ -1,7 +1,5 @@
 """Lets a configuration file manage alert channels, escalation policies and rule overrides."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import asdict
 from typing import Annotated, ClassVar, Literal, cast

@@ -1,7 +1,5 @@
 """Console pages for open and resolved alerts, silences and rules."""
 
-from __future__ import annotations
-
 import shlex
 
 from dwd.api.console.options import ROOT

@@ -1,7 +1,5 @@
 """Extension points through which other features add alert rules and the gauges that those rules read."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
 

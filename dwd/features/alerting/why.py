@@ -1,7 +1,5 @@
 """Explains for `dwctl why` what an alert waits for before it fires, is delivered, or is resolved."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from dwd.api.admin.snapshot import ClusterSnapshot

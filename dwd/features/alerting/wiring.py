@@ -1,7 +1,5 @@
 """Builds this node's alerting engine, and starts its workers."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from dwd.base.ids import CONTROL_GROUP

@@ -3,8 +3,6 @@
 Invariant: the output never contains a secret.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from functools import cache

@@ -4,8 +4,6 @@ An export has no secrets, and an entry may have been disabled outside the files.
 for some time after a prune.
 """
 
-from __future__ import annotations
-
 import json
 import zlib
 from collections import defaultdict

@@ -4,8 +4,6 @@ Nothing here changes the cluster. A plan depends only on the file and on the clu
 apply can be rerun.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import AsyncIterator, Iterable, Iterator, Mapping

@@ -1,7 +1,5 @@
 """The Approvals service, which lists, approves and cancels requests for destructive operations."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.api.admin.rpc.base import Context

@@ -5,8 +5,6 @@ An admin method declares this in its .proto file. A test fails until each built-
 Added features use `Feature.removes_protection`.
 """
 
-from __future__ import annotations
-
 from dwd.api.plugins.access import PREFIX
 from dwd.api.plugins.registry import METHODS, REGISTERED
 from dwd.features.approvals.core.operation import Treatment

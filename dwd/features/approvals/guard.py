@@ -6,8 +6,6 @@ call, so it keeps none of its secrets, and a requester who was revoked meanwhile
 Invariants: a request is used once. Without a delay, a failure to record an operation does not fail the operation.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import AsyncIterator, Sequence

@@ -1,7 +1,5 @@
 """Looks up operators, tokens and single sign-ons for the rules in `core.approvers`."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from dwd.base.ids import stamp_ms

@@ -1,7 +1,5 @@
 """Defines the requests with which regions share destructive operations. An `operation` is an `Operation` as JSON."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from dwd.base.frozen import frozen

@@ -1,7 +1,5 @@
 """Notifies alert channels of the operation that removes or mutes them, which the alert engine no longer can."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 from contextlib import suppress

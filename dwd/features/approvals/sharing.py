@@ -1,7 +1,5 @@
 """Sends this region's destructive operations and its delay to the other regions, and receives theirs."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 

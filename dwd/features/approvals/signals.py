@@ -1,7 +1,5 @@
 """Exports the gauges behind the alerts about destructive operations."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

@@ -4,8 +4,6 @@ A record is named REGION/ID, with the number of its region, or LOCAL. Each regio
 be read from the local replica, and one region cannot displace those of another.
 """
 
-from __future__ import annotations
-
 import hmac
 import json
 from dataclasses import replace

@@ -6,8 +6,6 @@ Jobs that the cluster starts itself are not calls. They follow policies, and wea
 Settings and bucket documents are judged where they are committed, because many calls lead there.
 """
 
-from __future__ import annotations
-
 import inspect
 import re
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Finds the changes of settings after which the trash keeps less."""
 
-from __future__ import annotations
-
 from dwd.base.errors import DwError
 from dwd.base.settings.frameworks import ENABLED
 from dwd.base.settings.proposal import Proposal

@@ -1,7 +1,5 @@
 """Checks that events reach the audit log."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from dwd.base.ids import AUDIT_GROUP

@@ -1,7 +1,5 @@
 """Lets a configuration file manage SIEM sinks. A changed sink keeps its position in the audit log."""
 
-from __future__ import annotations
-
 from typing import Annotated, ClassVar
 
 from dwd.api.admin.kinds.fields import (

@@ -3,8 +3,6 @@
 Records are read separately for each viewer and never refreshed live, because every read is itself audited.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
 

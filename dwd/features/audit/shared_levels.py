@@ -7,8 +7,6 @@ Invariants: if both have changed, the stricter level wins. Another region's leve
 region's cluster-wide level.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from dwd.base import gates

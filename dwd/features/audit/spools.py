@@ -1,7 +1,5 @@
 """Accounts for the events that wait in the nodes' spools, before a node is removed or a period is called complete."""
 
-from __future__ import annotations
-
 from dwd.base.formats.audit.events import CRASH_ACTION, AuditEvent, Kind, Outcome
 from dwd.base.ids import stamp_ms
 from dwd.cluster.decommission.arguments import Details

@@ -3,8 +3,6 @@
 Each record is verified against its hash, as in `dwctl audit`.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Iterable, Mapping
 
 from dwd.base.formats.audit.coverage import describe_omitted_regions, list_omitted_regions

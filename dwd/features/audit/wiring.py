@@ -1,7 +1,5 @@
 """Installs the audit hook in a node's middleware, and starts the workers of the audit log."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial

@@ -1,7 +1,5 @@
 """Bundles the services that disaster recovery (DR) needs on one node: for backups, recovery drills and runbooks."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import field
 from pathlib import Path

@@ -3,8 +3,6 @@
 This is called the control state, because the control Raft group stores it.
 """
 
-from __future__ import annotations
-
 import json
 from bisect import bisect_left, bisect_right
 from collections import defaultdict

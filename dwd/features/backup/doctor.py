@@ -4,8 +4,6 @@ They report objects that no backup policy covers, backups that are late, lost or
 that lags.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from dwd.base.frozen import frozen

@@ -3,8 +3,6 @@
 The results stay in memory, so an inspection writes to neither the control group nor the repository.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field

@@ -3,8 +3,6 @@
 Removing an entry from the file deletes no backups.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 from typing import Any, ClassVar, cast

@@ -5,8 +5,6 @@ A backup competes with clients for disks and for the node's processor. Each devi
 the latency of this node's S3 requests.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 from dwd.base.estimates import Speed, Work

@@ -1,7 +1,5 @@
 """The console pages for backup policies, repositories and drill results."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -3,8 +3,6 @@
 Features declare this for each kind of resource that they store.
 """
 
-from __future__ import annotations
-
 from dwd.api.admin.kinds.declaration import KINDS
 from dwd.features.backup.core.control_kinds import PAUSED
 from dwd.meta.core.control.backup_rules import LeftOut, Saved

@@ -4,8 +4,6 @@ The leader of the control Raft group first starts a job, and then records that i
 repeat a run, but never skips one. Runs missed while the cluster was down are merged into one.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Chooses the nodes that share the work, and the bandwidth limit, of a backup or a restore."""
 
-from __future__ import annotations
-
 from dwd.base.ids import NodeId
 from dwd.base.units import MIB
 from dwd.features.backup.context import DrContext

@@ -3,8 +3,6 @@
 Each check imports its implementation only when it is first needed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import partial
 

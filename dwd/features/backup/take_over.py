@@ -4,8 +4,6 @@ The restored cluster becomes the only writer of the backup repositories. It also
 such as backup policies and schedules. Every step is idempotent.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from contextlib import suppress

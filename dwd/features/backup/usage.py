@@ -1,7 +1,5 @@
 """Tells whether restores are in use, without importing their code."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from dwd.api.plugins.feature import has_records

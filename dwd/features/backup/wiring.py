@@ -1,7 +1,5 @@
 """Builds the jobs and workers of backups, and their additions to the admin API."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Serves the console pages for compliance controls, reports, access reviews and incidents."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from dwd.api.console.options import ROOT

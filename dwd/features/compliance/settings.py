@@ -3,8 +3,6 @@
 The settings that enable frameworks are in `dwd.base.settings.frameworks`.
 """
 
-from __future__ import annotations
-
 import re
 
 from dwd.base.settings.declaration import Level, Setting

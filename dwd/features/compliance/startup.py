@@ -4,8 +4,6 @@ Invariant: while a compliance framework such as SOC 2 is enabled, requests and j
 is loaded.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable
 from functools import partial

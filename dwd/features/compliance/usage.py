@@ -1,7 +1,5 @@
 """Decides whether a node must load the compliance enforcer, checks and workers. It reads only in-memory state."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from dwd.api.config import S3, SignatureV2

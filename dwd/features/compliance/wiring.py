@@ -3,8 +3,6 @@
 The `startup` module imports this module only once compliance is in use.
 """
 
-from __future__ import annotations
-
 import hashlib
 import ssl
 from functools import partial

@@ -3,8 +3,6 @@
 Invariant: the test file has no directory entry, so nothing is left behind, even when the daemon is killed.
 """
 
-from __future__ import annotations
-
 import os
 import tempfile
 from collections.abc import Callable, Sequence

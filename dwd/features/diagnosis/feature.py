@@ -1,7 +1,5 @@
 """Finds problems: `dwctl doctor`, `dwctl top`, traces, logs, refused requests and support bundles."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from dwd.api.admin.points import EXPLAINERS

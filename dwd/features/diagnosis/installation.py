@@ -6,8 +6,6 @@ without an error.
 Source: proc(5) and sysfs(5).
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import platform

@@ -1,7 +1,5 @@
 """The console page that lists recently refused S3 requests."""
 
-from __future__ import annotations
-
 from dwd.api.console.page import Page, Part, Section, Values, View
 
 

@@ -1,7 +1,5 @@
 """Defines the extension points through which other features add checks and facts to `dwctl doctor`."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from dwd.api.plugins.feature import ExtensionPoint

@@ -1,7 +1,5 @@
 """Implements the Drills service, which lists, schedules and stops drills, and serves their reports."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import asdict
 from typing import Any

@@ -1,7 +1,5 @@
 """Stores the reports of disaster recovery drills, and the key that signs them, in the control Raft group."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey

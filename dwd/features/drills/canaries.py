@@ -8,8 +8,6 @@ Invariant: canary n + 1 is sent only after the acknowledgment of canary n is rec
 unrecorded.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from contextlib import suppress
 from dataclasses import replace

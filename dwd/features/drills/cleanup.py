@@ -1,7 +1,5 @@
 """Stops drills, and cleans up the faults and directories left behind when a node died while running a drill."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Defines the interface of a disaster recovery drill's scenario, and the state of a running drill."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import replace

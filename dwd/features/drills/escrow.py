@@ -5,8 +5,6 @@ public key, and sent through the control Raft group. A copy remains in the Raft 
 the drill. The copy therefore cannot be decrypted later, even with the cluster's keys.
 """
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Declares the drills feature, which simulates disasters and measures recovery time and data loss."""
 
-from __future__ import annotations
-
 from functools import cache
 from pathlib import Path
 from typing import Any

@@ -7,8 +7,6 @@ Invariants:
   the drill cannot inject anything.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 

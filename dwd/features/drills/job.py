@@ -5,8 +5,6 @@ the job then ends the drill with the result "stopped". A draft report, saved as 
 The draft is final once it has an end time.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress

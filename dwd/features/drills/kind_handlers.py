@@ -1,7 +1,5 @@
 """Reads and applies the drill schedules and canary settings of a cluster configuration file."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Mapping
 from typing import Annotated, cast

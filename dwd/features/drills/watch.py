@@ -1,7 +1,5 @@
 """Exports gauges for failed and overdue drills. Only the leader of the control Raft group reports them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 

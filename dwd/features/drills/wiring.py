@@ -1,7 +1,5 @@
 """Builds the job and the workers of drills."""
 
-from __future__ import annotations
-
 from dwd.blocks.store import ErasureBlockStore
 from dwd.features.backup.api.restore_peers import GrpcRestorePeers
 from dwd.features.backup.context import dr_context

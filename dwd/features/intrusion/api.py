@@ -1,7 +1,5 @@
 """Implements the Monitor service, through which operators see attacks, end lockouts and edit the allow-list."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Writes detected attacks to the audit log, the daemon's log and the metrics, and reads them from the audit log."""
 
-from __future__ import annotations
-
 import structlog
 
 from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome

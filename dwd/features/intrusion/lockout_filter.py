@@ -1,7 +1,5 @@
 """Refuses the requests that a lockout covers, and limits the rate of throttled keys."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable, Iterator, Sequence
 

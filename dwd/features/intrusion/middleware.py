@@ -4,8 +4,6 @@ Hazard: this code runs for every request, so it must be fast. It looks up accoun
 failed sign-in, or for a credential that has a lockout.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from dwd.features.intrusion.core.activity import ONE_IN, ActivityCounts, Overwrites, Writer

@@ -11,8 +11,6 @@ Entries for `sql_injection` have their own record kind, because a daemon without
 The slash after ACCOUNT keeps a prefix lookup from also matching longer account names.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """Builds this node's intrusion detection, and installs it in the middleware."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from dwd.base.ids import CONTROL_GROUP

@@ -8,8 +8,6 @@ Invariants:
 * a report is analyzed at most once.
 """
 
-from __future__ import annotations
-
 import math
 import secrets
 from collections.abc import Callable, Iterator

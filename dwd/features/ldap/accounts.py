@@ -3,8 +3,6 @@
 A lockout after wrong passwords does not count as disabled. Otherwise anybody could stop a person's keys by guessing.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime

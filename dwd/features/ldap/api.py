@@ -1,7 +1,5 @@
 """Serves the Ldap service of the admin API, which can also explain a person's sign-in without changing anything."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import asdict, replace
 from functools import partial

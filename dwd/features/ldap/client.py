@@ -1,7 +1,5 @@
 """Runs lookups on the first server that answers, on threads that nothing else uses."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Callable

@@ -4,8 +4,6 @@ Invariant: a search returns its complete result or raises. Referrals are never f
 password to a server that nobody configured.
 """
 
-from __future__ import annotations
-
 import os
 import ssl
 from collections.abc import Callable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Describes mapped groups. A mapped DN is bound to the ID of the group that had it first, and follows that group."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Limits wrong passwords per account and per address. The usual people of a shared address are spared."""
 
-from __future__ import annotations
-
 import math
 import threading
 

@@ -1,7 +1,5 @@
 """Reads and applies the sections `ldap` and `ldap_sign_on` of a cluster file."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 from importlib.util import find_spec

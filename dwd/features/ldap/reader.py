@@ -5,8 +5,6 @@ person at all, or no group with a member, therefore counts as unavailable. A per
 state is not may have been disabled, and is refused.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Shows the mapped groups to `dwctl access who`, because their members have no user until they first sign in."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 
 from dwd.api.admin.context import AdminContext

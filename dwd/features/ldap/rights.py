@@ -6,8 +6,6 @@ wrong answer from the directory is repaired by the next right one.
 Invariant: a group that cannot be read allows nothing, and its Deny stays with everybody who may be a member.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection
 

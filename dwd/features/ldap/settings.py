@@ -1,7 +1,5 @@
 """Defines and validates the settings of a directory. This needs no LDAP library."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

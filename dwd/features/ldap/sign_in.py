@@ -1,7 +1,5 @@
 """Signs people in with their directory password."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from functools import partial
 

@@ -8,8 +8,6 @@ Operator roles are not replicated. They are bound to a fingerprint of the settin
 cannot become an operator here by naming another server. For the same reason, each region keeps the IDs of their groups.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Callable, Collection, Mapping, Sequence

@@ -5,8 +5,6 @@ bulk read of the mapped groups. That read may be outdated, so whoever differs is
 If the bulk read fails, everybody is looked up that way.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import suppress

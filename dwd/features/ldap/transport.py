@@ -4,8 +4,6 @@ libldap's own TLS has either a timeout or tries every address of a name, but not
 the library that it was built with. So dwd does the handshake, and relays between it and a local socket pair.
 """
 
-from __future__ import annotations
-
 import select
 import socket
 import ssl

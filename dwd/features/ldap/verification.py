@@ -1,7 +1,5 @@
 """Tries new settings and mappings against the directory. Commands, the API and cluster files all come through here."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from contextlib import closing
 from dataclasses import field

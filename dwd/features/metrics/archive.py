@@ -13,8 +13,6 @@ Invariants:
 Hazard: the history may lose data. A damaged chunk is read as a gap, and a damaged file is replaced by an empty one.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress

@@ -5,8 +5,6 @@ earlier processes recorded. `make docs` therefore writes all metric declarations
 reads.
 """
 
-from __future__ import annotations
-
 import json
 from difflib import get_close_matches
 from pathlib import Path

@@ -10,8 +10,6 @@ one or more parts, which are named numbers such as `count` and `sum`.
     sample  u8 format | zstd, with checksum, of JSON:  {metric: [[[[label, value], ...], {part: number}], ...]}
 """
 
-from __future__ import annotations
-
 import json
 import struct
 import sys

@@ -12,8 +12,6 @@ NaN marks a slot in which nothing was recorded. If a gauge disappears, its downs
 `ended`. That part is 1 for each slot at whose end the gauge was absent.
 """
 
-from __future__ import annotations
-
 import math
 from array import array
 from collections.abc import Sequence

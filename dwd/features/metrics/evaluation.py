@@ -6,8 +6,6 @@ answer holds values that can be merged exactly: sums and counts for means, and h
 Source: quantiles are interpolated inside their bucket as Prometheus's `histogram_quantile` does it.
 """
 
-from __future__ import annotations
-
 import math
 import operator
 from array import array

@@ -10,8 +10,6 @@ Hazard: an idle node writes its samples to disk only every ten minutes, or when 
 therefore lose up to ten minutes of samples from an idle period.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from contextlib import asynccontextmanager, nullcontext, suppress

@@ -3,8 +3,6 @@
 Prometheus gets the label `node` from its scrape configuration (`deploy/prometheus/prometheus.yml`).
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 

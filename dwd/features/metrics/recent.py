@@ -1,7 +1,5 @@
 """Samples this process's metrics, and keeps the newest samples in memory, so alerts need no disk reads."""
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping

@@ -5,8 +5,6 @@ When a coarse stretch ends, its chunks are built from the finer chunks on disk. 
 memory, because a crash would lose it there.
 """
 
-from __future__ import annotations
-
 import math
 import operator
 from array import array

@@ -6,8 +6,6 @@ Invariant: the length of that interval depends only on the row's age, not on the
 therefore selects rows but never changes their values.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Iterable, Iterator, Mapping
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Records the history of this node's metrics, and connects it to the histories of the other nodes."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Checks that this region's audit log is anchored, and would stay so without another region."""
 
-from __future__ import annotations
-
 from dwd.features.audit.retention.anchors.ports import AnchorKind
 from dwd.features.audit.retention.anchors.wiring import anchors_of
 from dwd.features.context import FeatureContext

@@ -1,7 +1,5 @@
 """Lists what this region backs up automatically, and which of those backups do not work."""
 
-from __future__ import annotations
-
 from dwd.features.backup.api.backups import describe_policies
 from dwd.features.backup.catalogue.entries import repos
 from dwd.features.backup.catalogue.lookup import parse_location

@@ -8,8 +8,6 @@ name, or a signing region. A standby must serve every way that works in its sour
 that serve clients differently are reported.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import json

@@ -1,7 +1,5 @@
 """Adds a check to `dwctl doctor`: whether each region that stores data could take over from the others."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from dwd.features.context import FeatureContext

@@ -1,7 +1,5 @@
 """Declares the feature that collects the other features' configuration for `dwctl failover readiness`."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from dwd.api.plugins.feature import Feature

@@ -1,7 +1,5 @@
 """Builds the runner of this node's readiness trials."""
 
-from __future__ import annotations
-
 from dwd.blocks.store import ErasureBlockStore
 from dwd.features.context import FeatureContext
 from dwd.regions.failover.trials.runner import TrialRunner

@@ -1,7 +1,5 @@
 """Calls the admin API methods and looks up the webhooks that runbook steps name, for both real runs and dry runs."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Callable, Mapping

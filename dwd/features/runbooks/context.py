@@ -1,7 +1,5 @@
 """Defines the dependencies of runbooks on a node."""
 
-from __future__ import annotations
-
 from dataclasses import fields
 
 from dwd.base.frozen import frozen

@@ -4,8 +4,6 @@ A step may fail only because an earlier step's change was not really made. So on
 failing steps are marked as UNSURE instead of FAILED.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from dataclasses import replace

@@ -12,8 +12,6 @@ Invariants:
 * before each action, the current permissions of whoever started the run are read from the control Raft group.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

@@ -6,8 +6,6 @@ problem. It is one if the runbook is invalid, or if something that it names is g
 Invariant: an inspection calls only methods that every role may call, and that read no object.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace
 from typing import Any

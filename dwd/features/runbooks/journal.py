@@ -4,8 +4,6 @@ A run's secrets are encrypted, and wiped when it ends. A run begins as a stored 
 gives the run's job the data that must not appear in job arguments, such as secrets.
 """
 
-from __future__ import annotations
-
 import json
 import secrets as chance
 from collections.abc import Callable, Mapping

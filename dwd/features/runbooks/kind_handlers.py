@@ -1,7 +1,5 @@
 """Reads and applies the stored runbooks that a cluster configuration file declares."""
 
-from __future__ import annotations
-
 from typing import cast
 
 from dwd.api.admin.kinds.fields import attribute_errors_to

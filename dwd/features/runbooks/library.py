@@ -1,7 +1,5 @@
 """Loads the built-in runbooks, and parses runbooks off the event loop."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import cache
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Serves the console pages that list, dry-run and start runbooks, and answer their waiting steps."""
 
-from __future__ import annotations
-
 from urllib.parse import parse_qsl, urlencode
 
 from dwd.api.console.formats import url

@@ -7,8 +7,6 @@ A run has the permissions of whoever started the job, as the admin API recorded 
 arguments never decide those permissions.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from dataclasses import replace

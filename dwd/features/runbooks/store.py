@@ -1,7 +1,5 @@
 """Stores the operators' own runbooks by name. A run copies the runbook, so later edits do not affect that run."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from dwd.base.errors import InvalidArgument, NotFound

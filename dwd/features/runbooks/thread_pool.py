@@ -1,7 +1,5 @@
 """Parses and evaluates runbooks in a separate thread pool, so that they cannot starve the rest of the node."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Inspects each stored runbook on a schedule, keeps the last result, and exports which ones would no longer work."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Iterable
 from dataclasses import field

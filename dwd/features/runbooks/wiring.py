@@ -1,7 +1,5 @@
 """Builds the job that runs runbooks, and the worker that checks the stored ones."""
 
-from __future__ import annotations
-
 from dwd.features.backup.context import dr_context
 from dwd.features.context import FeatureContext, per_node
 from dwd.features.runbooks.api.local_admin import LocalAdmin, ReadOnlyAdmin

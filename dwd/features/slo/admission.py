@@ -1,7 +1,5 @@
 """Decides which risky jobs must wait while an SLO's error budget is low."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from dwd.base.clock import Clock

@@ -3,8 +3,6 @@
 Source: the burn rates and their pairs of windows are those of "The Site Reliability Workbook", chapter 5.
 """
 
-from __future__ import annotations
-
 from dwd.features.alerting.core.conditions.limits import Is, Threshold
 from dwd.features.alerting.core.conditions.signal import Unit
 from dwd.features.alerting.core.rule import Inhibition, Rule, Severity

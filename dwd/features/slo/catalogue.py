@@ -1,7 +1,5 @@
 """Lists the active service level objectives. Objectives that operators apply are stored in the control Raft group."""
 
-from __future__ import annotations
-
 from dwd.base.clock import Clock
 from dwd.base.errors import NotFound
 from dwd.base.frozen import frozen

@@ -5,8 +5,6 @@ objectives were met are an exception, because they do not trigger a save. They s
 saved or the batch is closed.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable
 from itertools import groupby

@@ -3,8 +3,6 @@
 The module also provides the SLO checks that stop a drill when clients are affected.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Protocol

@@ -4,8 +4,6 @@ Only objectives that an operator has applied are listed. The default objectives,
 `blocks.tier`, are not.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Builds, stores and sends the monthly SLO reports."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Compares this node's history with the cluster's log of outages, and stores the result in the control Raft group."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 

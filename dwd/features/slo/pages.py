@@ -1,7 +1,5 @@
 """Serves the console pages for SLOs: error budgets, what consumed them, and the monthly reports."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from dwd.api.console.graph import Graph, Line

@@ -3,8 +3,6 @@
 A read needs no quorum and contacts no other node, so it also works during an outage.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import field, replace
 

@@ -1,7 +1,5 @@
 """Formats a monthly SLO report as a file, or as a message for the alert channels."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from itertools import dropwhile

@@ -3,8 +3,6 @@
 They are replication lag and exposure, which is the time during which data has reduced redundancy.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 from dwd.base.clock import Clock

@@ -9,8 +9,6 @@ Invariant: a batch does not change once it is closed for sending (sealed). The c
 stream and number, so sending a file again does not count it twice.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import threading

@@ -1,7 +1,5 @@
 """Implements the SQL table `slo`, which shows the status of each objective."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Iterable
 
 from dwd.features.context import FeatureContext

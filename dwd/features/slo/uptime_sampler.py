@@ -5,8 +5,6 @@
 Invariant: the file is never ahead of the truth. After a crash, the time since the last save counts as not served.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import threading

@@ -4,8 +4,6 @@ The leader of the control Raft group exports them as gauges. Every node uses the
 rebalancing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from functools import partial

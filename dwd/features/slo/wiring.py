@@ -1,7 +1,5 @@
 """Starts counting this node's requests against SLOs, and delays risky work while an error budget is low."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from functools import partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Defines the section of dwd.toml that configures the listener for PostgreSQL clients."""
 
-from __future__ import annotations
-
 from pydantic import Field
 
 from dwd.runtime.config.sections import Section

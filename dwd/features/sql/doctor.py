@@ -6,8 +6,6 @@ risk is therefore reported only if all protections against it are missing.
 This module imports no other part of the SQL feature.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from dwd.features.diagnosis.core.check import DoctorFinding, FeatureChecks, advice, check, warning

@@ -1,7 +1,5 @@
 """Defines the extension point through which other features add SQL system tables."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from dwd.api.plugins.feature import ExtensionPoint

@@ -3,8 +3,6 @@
 The layers are the client APIs, the query service, the engine that runs worker processes, and the data sources.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager
 from typing import Protocol

@@ -3,8 +3,6 @@
 The rest of the feature is built by `wiring` when SQL is first used.
 """
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from typing import TYPE_CHECKING

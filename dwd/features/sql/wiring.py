@@ -1,7 +1,5 @@
 """Builds this node's SQL query service at first use. No worker process starts before the first query."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from contextlib import suppress

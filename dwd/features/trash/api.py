@@ -1,7 +1,5 @@
 """The Trash gRPC service, which lists the trash a page at a time, and the trash's part of the cluster's status."""
 
-from __future__ import annotations
-
 from dwd.api.admin.rpc.base import Context
 from dwd.base import gates
 from dwd.base.ids import CONTROL_GROUP, hex_id, stamp_ms

@@ -1,7 +1,5 @@
 """Rewrites the bundles from which evictions took small objects. Until then, their space does not return."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 

@@ -1,7 +1,5 @@
 """Gives the feature access to the node's disks."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 

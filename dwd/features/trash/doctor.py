@@ -1,7 +1,5 @@
 """Advises stores from before the trash to switch it on, and tells `dwctl doctor` which space the trash holds."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 

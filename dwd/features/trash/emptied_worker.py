@@ -7,8 +7,6 @@ that many objects are left, and its counters only tell when the decline began.
 A follower that has a replica of every shard counts too, so that it can report a decline that it inherits as leader.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
 

@@ -7,8 +7,6 @@ Data that was stored in the metadata needs no step here. Shards overwrite what t
 make each Raft log drop its segments older than `KEPT_MS`.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Mapping
 from itertools import islice

@@ -1,7 +1,5 @@
 """Drops entries before their time, the oldest of a bucket first."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Mapping

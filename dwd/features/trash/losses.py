@@ -3,8 +3,6 @@
 A loss for lack of room also sets the gauge of an alert. Thinning does not, because any status file causes it.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 from contextlib import suppress

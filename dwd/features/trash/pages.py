@@ -1,7 +1,5 @@
 """The operators' console page of a bucket's trash. Its buttons lead to the plans of jobs."""
 
-from __future__ import annotations
-
 from dwd.api.console.formats import with_query
 from dwd.api.console.page import Page, Part, Values, View
 from dwd.api.console.pages.lists import ROWS

@@ -1,7 +1,5 @@
 """The job trash.purge, which permanently drops the selected entries that existed when it began."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from contextlib import suppress

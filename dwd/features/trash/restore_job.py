@@ -6,8 +6,6 @@ It also fails if the trash may have lost some before, unless it is forced.
 The users' console creates its jobs with a plan of its own. Those see only the entries that their user may restore.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from contextlib import aclosing
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Parses which entries of the trash an operator means, and finds them."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 

@@ -4,8 +4,6 @@ Hazard: a device's part of the trash assumes that the trash has the same redunda
 Eviction does not rely on that, because it measures what each step gains.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence

@@ -4,8 +4,6 @@ No count limits the deleted buckets. So only the largest of a shard are kept by 
 one owner become one total, which gives way like a single bucket.
 """
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 from collections import Counter

@@ -1,7 +1,5 @@
 """The Undo gRPC service, which names all the keys of an undo's plan."""
 
-from __future__ import annotations
-
 from dwd.api.admin.rpc.base import Context
 from dwd.base.crdt.clock import SKEW_MS_MAX
 from dwd.base.errors import InvalidArgument

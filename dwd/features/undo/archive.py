@@ -1,7 +1,5 @@
 """Reads every state that a continuous backup has of a bucket's keys since an undo's recovery point."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Iterable, Iterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Chooses and opens the backup that supplies what a bucket's versions and trash no longer have."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from dwd.base.errors import DwError, NotFound, SafetyRefused

@@ -1,7 +1,5 @@
 """Finds out which deletions an undo can see, and what becomes of the objects that it replaces."""
 
-from __future__ import annotations
-
 from enum import Enum, auto
 
 from dwd.base.ids import stamp_ms

@@ -6,8 +6,6 @@ earlier undo wrote stands for the version that it brought back, so undos can fol
 A destroyed version, which the trash or a backup still has, counts like any other if its destruction is selected.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from enum import Enum, StrEnum, auto
 from typing import NamedTuple

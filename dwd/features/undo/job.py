@@ -9,8 +9,6 @@ Invariants:
 * A repeated page writes nothing twice, because the job recognizes its own versions by that timestamp.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import aclosing
 from dataclasses import dataclass, field, replace

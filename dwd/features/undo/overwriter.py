@@ -4,8 +4,6 @@ Such a bucket keeps no versions, so only a trash keeps what these writes replace
 that the undo has read, which spares a client's write and makes a former runner's late write harmless.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Builds the plan of an undo. It estimates the effect from a sample, within a few seconds for a bucket of any size."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from contextlib import aclosing

@@ -1,7 +1,5 @@
 """Writes an undo's versions and delete markers, in batches for each shard."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial

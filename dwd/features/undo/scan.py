@@ -1,7 +1,5 @@
 """Joins a bucket's versions with its trash, its tombstones and a backup, in key order and in bounded memory."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import AsyncGenerator
 from contextlib import aclosing

@@ -4,8 +4,6 @@ An undo only lists the settings whose change can delete copies, weaken locks or 
 have checks that an undo must not bypass.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import takewhile
 

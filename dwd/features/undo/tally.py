@@ -1,7 +1,5 @@
 """Counts an undo's outcomes, for its plan and its result."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Stops, rolls back or cancels an upgrade that has not reached its target release."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import replace

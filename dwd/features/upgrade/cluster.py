@@ -1,7 +1,5 @@
 """Reads the cluster's state for an upgrade from the daemons, the metric history and the SLOs."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from functools import partial
 

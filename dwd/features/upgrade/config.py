@@ -3,8 +3,6 @@
 The section names a program that the daemon runs, so it must not be changeable through any API.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from pydantic import Field

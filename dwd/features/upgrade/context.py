@@ -1,7 +1,5 @@
 """Holds the dependencies of the upgrade jobs on one node."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Defines the `dwctl doctor` checks that report mixed node versions and unfinished upgrades."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from dwd.base.frozen import frozen

@@ -12,8 +12,6 @@ If an operator replaced the binaries manually, no upgrade was recorded. The job 
 rolled back. After a failure or cancellation the cluster keeps serving, and a new finalize job resumes the work.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
 

@@ -12,8 +12,6 @@ No argument contains a space or begins with a dash. The hook must follow these r
   exit with 75.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

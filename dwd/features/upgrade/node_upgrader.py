@@ -21,8 +21,6 @@ Invariants:
 * A notice that an operator published is neither replaced nor withdrawn.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import suppress

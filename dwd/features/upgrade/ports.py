@@ -4,8 +4,6 @@ The same upgrade logic therefore works with three ways to switch: dwd's own supe
 platform such as Kubernetes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import Protocol
 

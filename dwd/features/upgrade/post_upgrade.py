@@ -3,8 +3,6 @@
 Finalizing enables the data formats of the new release.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Protocol
 

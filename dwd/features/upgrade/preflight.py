@@ -4,8 +4,6 @@ The checks read several sources concurrently, such as daemon status, disks and b
 only the checks that need it fail. The others still run, so an operator sees every problem at once.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Awaitable, Callable, Sequence

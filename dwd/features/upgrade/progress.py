@@ -3,8 +3,6 @@
 It reads this node's replica of the control Raft group, so it needs no quorum and makes no remote call.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

@@ -4,8 +4,6 @@ A daemon restarts itself, by running its command again in the same process. So i
 names the run of the daemon that is to end, which makes a repeated or late request harmless.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 

@@ -12,8 +12,6 @@ The job has four steps:
 the upgrade's number.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace

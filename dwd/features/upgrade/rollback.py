@@ -10,8 +10,6 @@ The job has three steps:
 The job takes no arguments. Data that was written since the upgrade is kept.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Prevents a rollback from leaving data that the earlier release would misread or never clean up."""
 
-from __future__ import annotations
-
 from dwd.api.admin.kinds.declaration import StoredState, load_kinds
 from dwd.base.errors import SafetyRefused
 from dwd.base.frozen import frozen

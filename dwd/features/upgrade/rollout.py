@@ -4,8 +4,6 @@ Nodes are switched in waves. A wave is a set of nodes that restart together.
 Invariant: a wave begins only when no node upgrade is in progress, and the cluster can work without the wave's nodes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 
 from dwd.base.frozen import frozen

@@ -1,7 +1,5 @@
 """Lets operators inspect, pause and resume an upgrade. Starting one and rolling it back are ordinary jobs."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 from dwd.base.errors import Conflict

@@ -1,7 +1,5 @@
 """Registers the handlers for upgrade requests from other nodes and regions when the node starts."""
 
-from __future__ import annotations
-
 from dwd.base.regions import Region
 from dwd.features.context import FeatureContext
 from dwd.features.upgrade.kubernetes.config import Kubernetes

@@ -7,8 +7,6 @@ Invariant: only the newest upgrade can be unfinished. Each new upgrade takes the
 take the same number, and the control group rejects the second.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

@@ -4,8 +4,6 @@ That right is stored like the default `_own-buckets`, so it is listed as that po
 user who owns buckets then keeps it as an attached policy, and every other user with policies loses it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator, Sequence
 

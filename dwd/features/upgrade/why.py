@@ -1,7 +1,5 @@
 """Explains what the newest upgrade is waiting for, and who has to act."""
 
-from __future__ import annotations
-
 from dwd.api.admin.snapshot import ClusterSnapshot
 from dwd.api.admin.why.explanation import Explanation, Reason
 from dwd.base import subjects

@@ -1,7 +1,5 @@
 """Builds the jobs, the worker and the services of upgrades."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from dwd.api.admin.record_conversion import convert_records

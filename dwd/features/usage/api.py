@@ -1,7 +1,5 @@
 """The DiskUsage gRPC service."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Exports the sizes of the largest buckets. Only the control group's leader does, so each bucket has one series."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from dwd.base.ids import CONTROL_GROUP

@@ -3,8 +3,6 @@
 The section names a program to run and a trusted key, so it must not be changeable through any API.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from pydantic import Field

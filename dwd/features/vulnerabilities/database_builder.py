@@ -3,8 +3,6 @@
 Its sources are a dump of OSV (Open Source Vulnerabilities) and the National Vulnerability Database (NVD).
 """
 
-from __future__ import annotations
-
 import asyncio
 import zipfile
 import zlib

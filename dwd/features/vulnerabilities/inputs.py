@@ -1,7 +1,5 @@
 """Loads the input files and the security advisories for a vulnerability scan. Both the nodes and dwctl use it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from functools import partial

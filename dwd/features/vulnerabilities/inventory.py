@@ -3,8 +3,6 @@
 Hazard: a native library is listed only if it reports its version. Those inside grpcio and pyeclib do not.
 """
 
-from __future__ import annotations
-
 import platform
 import pyexpat
 import ssl

@@ -1,7 +1,5 @@
 """Holds this node's list of installed software components, and the result of its last vulnerability scan."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

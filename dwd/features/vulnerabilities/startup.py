@@ -3,8 +3,6 @@
 Importing this module declares the scan gauges, so that every node has them.
 """
 
-from __future__ import annotations
-
 from dwd.features.context import FeatureContext
 from dwd.features.vulnerabilities import metrics  # noqa: F401 - it declares the gauges
 from dwd.features.vulnerabilities.config import Advisories

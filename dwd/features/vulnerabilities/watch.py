@@ -4,8 +4,6 @@ Invariant: the gauges and `ScanWatch.latest` report a clean result only if the s
 and it must cover the components that the node runs now.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import Awaitable, Callable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Builds this node's inventory of software components, and the worker that scans it for vulnerabilities."""
 
-from __future__ import annotations
-
 from dwd.base.ids import NodeId
 from dwd.base.units import DAY_SECONDS
 from dwd.features.context import FeatureContext, per_node

@@ -9,8 +9,6 @@ Invariant: an absence's duration counts from the timestamp of the Raft log entry
 node's clock.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import asdict
 from enum import StrEnum

@@ -14,8 +14,6 @@ Invariants:
   have inherited its sessions, and answer repeated commands. Only ReopenShard is exempt, and it uses no session.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Protocol
 

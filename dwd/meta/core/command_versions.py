@@ -6,8 +6,6 @@ knows that version and its commands. Proposers therefore send only commands that
 also refuses a command from a later version, because the tables for it do not exist yet.
 """
 
-from __future__ import annotations
-
 import typing
 from collections.abc import Mapping
 

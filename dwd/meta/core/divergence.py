@@ -8,8 +8,6 @@ majority. An operator must then decide which one is right. The same holds for a 
 learner, unless a scan finds the mirror corrupt.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 

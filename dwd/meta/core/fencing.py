@@ -7,8 +7,6 @@ that it has seen for each job, and refuses lower epochs.
 Source: Kleppmann, "How to do distributed locking" (fencing tokens).
 """
 
-from __future__ import annotations
-
 from dwd.base.errors import Conflict
 from dwd.base.frozen import frozen
 from dwd.base.ids import JobId, job_name

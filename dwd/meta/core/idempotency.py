@@ -12,8 +12,6 @@ Invariant: a Raft group whose version is below VERSION stores no outcomes. Its r
 if some run an older release without this feature.
 """
 
-from __future__ import annotations
-
 from dwd.base import gates
 from dwd.base.errors import Busy, Conflict, DwError
 from dwd.base.frozen import frozen

@@ -15,8 +15,6 @@ Source: this is balancing of unit jobs by augmenting paths (Harvey, Ladner, Lov√
 bipartite graphs and load balancing").
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Collection, Mapping
 

@@ -12,8 +12,6 @@ Source: Metwally, Agrawal and El Abbadi 2005 (space-saving). Evicting keys in ba
 that paper's linked lists. Agarwal et al. 2012, "Mergeable summaries", shows that merging keeps the bound.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 HOT_KEYS = 100

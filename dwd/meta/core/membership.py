@@ -16,8 +16,6 @@ The steps follow these rules:
   the control group.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 

@@ -7,8 +7,6 @@ The first byte says which of three forms follows:
     batch    [2][the outcomes, encoded by dwd.base.byte_lists]; sent but never stored
 """
 
-from __future__ import annotations
-
 import struct
 
 from dwd.base import wire

@@ -15,8 +15,6 @@ Three rules apply despite a pin:
 * In the control group, every node that the pin does not list is a learner.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from dwd.base.errors import AlreadyExists, Corrupt, DwError, InvalidArgument, NotFound, SafetyRefused

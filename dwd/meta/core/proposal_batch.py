@@ -9,8 +9,6 @@ Invariant: the process that encodes a batch must first validate its commands (`d
 forward and propose the batch do not decode them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from dwd.base import gates

@@ -1,7 +1,5 @@
 """Base classes for queries. A query's type parameter is the type of its answer."""
 
-from __future__ import annotations
-
 from dwd.base.frozen import frozen
 from dwd.base.ids import LogIndex
 

@@ -1,7 +1,5 @@
 """The result of a successful command. It is one flat type, so that stored results stay small and uniform."""
 
-from __future__ import annotations
-
 from dwd.base.frozen import fast_dataclass
 from dwd.base.ids import JobId, LogIndex, Stamp
 

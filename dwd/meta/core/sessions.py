@@ -14,8 +14,6 @@ Invariants: the stored sessions depend only on the log entries, never on how the
 never recreated.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterable, Mapping
 

@@ -10,8 +10,6 @@ The mappings in this module translate a stored template to the template that is 
 Invariant: code that applies a command never calls this module, so reworded text is never stored.
 """
 
-from __future__ import annotations
-
 import re
 from functools import cache
 

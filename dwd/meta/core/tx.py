@@ -1,7 +1,5 @@
 """Defines the database interface of state machines and queries. The caller opens and ends each transaction."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager
 from typing import Any, LiteralString, Protocol

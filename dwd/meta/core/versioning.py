@@ -6,8 +6,6 @@ A binary that cannot apply a command, for example because it lacks the new versi
 refusal as the result. It raises the fatal error VersionRefused, which stops this replica and affects no other.
 """
 
-from __future__ import annotations
-
 from typing import assert_never
 
 from dwd.base.errors import Conflict, DwError, InvalidArgument, InvariantViolation, VersionRefused

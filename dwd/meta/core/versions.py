@@ -13,8 +13,6 @@ Hazard: every replica must get the same result from an upgrade. An upgrade may t
 transaction, and must never change once released.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import field
 

@@ -1,7 +1,5 @@
 """Decides whether a group's only voter may hand its vote to its metadata mirror."""
 
-from __future__ import annotations
-
 from dwd.base.ids import GroupId
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.membership import compute_target_members

@@ -7,8 +7,6 @@ The monitor is a plain asyncio task instead of a managed background worker. It h
 and without a quorum, and must never be paused.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import closing, suppress

@@ -4,8 +4,6 @@ The trash gives way well before a disk is full. But garbage collection and compa
 writer can fill a small disk. A node that can still get space back says so in a record of the control group.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Tells the cluster that this node's metadata disk is low on space, and which shards must refuse new objects."""
 
-from __future__ import annotations
-
 from dwd.base.clock import Clock
 from dwd.base.ids import NodeId, hex_id
 from dwd.meta.client import MetaClient

@@ -7,8 +7,6 @@ The check runs before a command is proposed, not when it is applied. Replicas ma
 apply time could make them diverge.
 """
 
-from __future__ import annotations
-
 from dwd.base.errors import NoSpace, Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, NodeId, hex_id

@@ -1,7 +1,5 @@
 """Vacuums the databases on this node that have changed since their last vacuum."""
 
-from __future__ import annotations
-
 from collections import deque
 from contextlib import suppress
 

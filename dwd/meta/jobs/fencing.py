@@ -1,7 +1,5 @@
 """Makes shards refuse a job's commands from every node that ran the job before the current lease holder."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 from contextlib import suppress

@@ -10,8 +10,6 @@ Invariants that every kind must keep:
   twice or late.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Protocol, runtime_checkable
 

@@ -6,8 +6,6 @@ Invariants:
 * progress reports are written one after another, in the order in which they were made.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager

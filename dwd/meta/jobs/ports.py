@@ -1,7 +1,5 @@
 """The metadata interface that jobs need. `dwd.meta.client.MetaClient` and an in-memory fake implement it."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Protocol
 

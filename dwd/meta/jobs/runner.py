@@ -5,8 +5,6 @@ node resumes the step from the last committed cursor. Commands from the former r
 (`dwd.meta.core.fencing`).
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Iterable, Mapping

@@ -1,7 +1,5 @@
 """Lets operators plan, start, read, watch, pause, resume and cancel jobs."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncGenerator, Iterable, Mapping

@@ -3,8 +3,6 @@
 The shards then refuse late commands from those jobs, and can delete the jobs' fencing tokens.
 """
 
-from __future__ import annotations
-
 from dwd.base.clock import Clock
 from dwd.base.ids import JobId
 from dwd.meta.core.control.queries import ListJobs

@@ -4,8 +4,6 @@ Every release stores cursors, and ignores them in a step that needs none to resu
 whose cursor is a JSON object adds the field `seconds_left` to it instead.
 """
 
-from __future__ import annotations
-
 import re
 from collections import deque
 

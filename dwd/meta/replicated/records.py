@@ -6,8 +6,6 @@ tombstone in a federation, so a kind should draw its names from a bounded set.
 Hazard: another release may read a record. A stored type may therefore only gain fields, each with a default.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import Callable

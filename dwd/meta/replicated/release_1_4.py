@@ -12,8 +12,6 @@ time. The next release can stop, by writing records with the field `standalone`.
 Invariant: no command lists or changes these users and keys. Commands ask `is_hidden_user` and `require_ordinary`.
 """
 
-from __future__ import annotations
-
 import json
 import secrets
 from collections.abc import Callable

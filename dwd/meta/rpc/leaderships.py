@@ -3,8 +3,6 @@
 It calls other nodes over gRPC, and this node directly.
 """
 
-from __future__ import annotations
-
 from dwd.base.clock import Clock
 from dwd.base.ids import GroupId, NodeId
 from dwd.meta.core.leaderships import Leading, LedGroup

@@ -4,8 +4,6 @@ Invariant: a proposal that was sent but not answered raises OutcomeUnknown. A pr
 Unavailable.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Iterator, Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """Serves the Raft proposals and metadata queries that other nodes send with `GrpcPeers`."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """Calls the `StateChecker` of other nodes over gRPC, to find and quarantine Raft replicas whose state has diverged."""
 
-from __future__ import annotations
-
 from dwd.base.ids import GroupId, LogIndex, NodeId, ReplicaId
 from dwd.meta.core.divergence import StateReport
 from dwd.net.rpc.calls import call

@@ -9,8 +9,6 @@ Invariants:
   which holds their only copy.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 from array import array

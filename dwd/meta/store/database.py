@@ -5,8 +5,6 @@ of some commit, and the later commits are replayed from the Raft log. Only `dwd.
 checkpoints.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path

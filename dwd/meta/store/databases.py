@@ -6,8 +6,6 @@ A group's active version is the version of the schema and commands that its repl
 group for cluster-wide state.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import re

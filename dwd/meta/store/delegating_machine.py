@@ -11,8 +11,6 @@ Invariants:
 * a database whose write or sync has failed is not opened again, by any process.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Runs schema migrations on a copy of a Raft group's database, to learn their cost and whether they would fail."""
 
-from __future__ import annotations
-
 import threading
 from contextlib import closing
 from pathlib import Path

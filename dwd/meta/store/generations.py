@@ -8,8 +8,6 @@ Invariant: each database file has its own directory, and is never renamed over a
 replay the old database's leftover -wal file into the new one.
 """
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from pathlib import Path

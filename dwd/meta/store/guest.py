@@ -8,8 +8,6 @@ Invariants:
 * once the daemon has reported a group's generation number, no older generation is opened or kept open.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 

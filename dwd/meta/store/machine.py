@@ -7,8 +7,6 @@ Invariants:
 * a database that was found damaged is not used again. Every later call raises Corrupt until a snapshot is installed.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress

@@ -10,8 +10,6 @@ Invariant: this process writes only to the database file that is in use. Only th
 database files.
 """
 
-from __future__ import annotations
-
 import math
 import struct
 from collections.abc import Sequence

@@ -6,8 +6,6 @@ counted, because it is temporary and would cause every migrated shard to split.
 It also counts the versions that the trash skips or thins, which only the applying process sees.
 """
 
-from __future__ import annotations
-
 import math
 import threading
 from collections import Counter, defaultdict

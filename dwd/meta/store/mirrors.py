@@ -9,8 +9,6 @@ All calls are made on the group's thread, between batches.
 Source: SQLite, "Online Backup API": modifications by the connection that a backup reads from.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from pathlib import Path

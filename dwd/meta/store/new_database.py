@@ -1,7 +1,5 @@
 """Prepares a database for use: creates a Raft group's first database, or verifies a received snapshot."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 

@@ -6,8 +6,6 @@ as the copy is done, because an open reader blocks full WAL checkpoints.
 The copy is written without syncs or a journal. It is temporary, and does not have to survive a crash.
 """
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

@@ -5,8 +5,6 @@ A point read takes about 20 us, which is less than handing it to a thread would 
 Invariant: each result comes from one read transaction, at or after the requested log index.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor

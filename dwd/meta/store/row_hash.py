@@ -19,8 +19,6 @@ Source: Bellare and Micciancio 1997, "A new paradigm for collision-free hashing:
 (AdHash).
 """
 
-from __future__ import annotations
-
 import hashlib
 import marshal
 from collections.abc import Iterable

@@ -6,8 +6,6 @@ bounded and starts empty, so a reader must be able to start over.
 Invariant: a batch is in the journal before the Raft host counts it as applied, so a linearizable read covers it.
 """
 
-from __future__ import annotations
-
 import threading
 from collections import OrderedDict
 from collections.abc import Iterable, Mapping

@@ -12,8 +12,6 @@ second sum. A change to a row that the scan has already passed updates both sums
 sums match unless a row is corrupt.
 """
 
-from __future__ import annotations
-
 import hashlib
 import struct
 from collections import defaultdict

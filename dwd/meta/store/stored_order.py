@@ -4,8 +4,6 @@ Some keys have descending columns. A comparison of row values cannot resume in s
 statement: first the rest of the rows that differ only in the last column, then in the one before it, and so on.
 """
 
-from __future__ import annotations
-
 from typing import LiteralString
 
 import apsw

@@ -6,8 +6,6 @@ A database shrinks in place, a few pages at a time. Databases created before rel
 database is rewritten once, when most of it is free, and its group applies no entries meanwhile.
 """
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 

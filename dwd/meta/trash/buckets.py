@@ -4,8 +4,6 @@ Its record's secret is the bucket's encryption key, so keyring rotation covers i
 whatever reads them, even those of one name, must do so a page at a time.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 
 from dwd.base.clock import Clock

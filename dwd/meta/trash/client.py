@@ -1,7 +1,5 @@
 """Lists, counts and purges the trash of all shards. Callers check access."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Drops the entries whose period has passed, in the shards that this node leads."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 

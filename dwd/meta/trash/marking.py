@@ -1,7 +1,5 @@
 """Decides whether the versions that a command removes go to the trash. See `Envelope.trash`."""
 
-from __future__ import annotations
-
 from dwd.base.ids import GroupId
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.control.state import Part

@@ -1,7 +1,5 @@
 """Defines how long each bucket keeps deleted and overwritten objects."""
 
-from __future__ import annotations
-
 from dwd.base.frozen import frozen
 from dwd.base.settings.declaration import Level, Setting, Stored
 from dwd.base.settings.frameworks import enabled_frameworks

@@ -7,8 +7,6 @@ a checkpoint after enough changes, or when a replica is suspected of corruption.
 A node that finds corruption in its own replica keeps reporting that to the leader, until the replica is quarantined.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Completes or undoes bucket deletions that their caller or node left unfinished."""
 
-from __future__ import annotations
-
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, DwError, NotFound
 from dwd.base.ids import CONTROL_GROUP

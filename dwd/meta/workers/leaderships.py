@@ -8,8 +8,6 @@ Newly started nodes and recently moved groups are skipped, so that flapping node
 forth.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable, Mapping

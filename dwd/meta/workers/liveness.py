@@ -3,8 +3,6 @@
 The decision depends on when that group's leader last heard from each node.
 """
 
-from __future__ import annotations
-
 from dwd.base.clock import Clock
 from dwd.base.ids import CONTROL_GROUP, NodeId
 from dwd.meta.client import MetaClient

@@ -4,8 +4,6 @@ Only this worker adds and removes members. Operators only set which nodes should
 (`dwd.meta.core.pins`).
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from typing import Protocol

@@ -9,8 +9,6 @@ catches up from the log, or stops with `meta.version_newer` if it still has its 
 Invariant: each step is one log entry, so after a crash the next leader continues from the versions that it finds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 

@@ -7,8 +7,6 @@ Source: Bairavasundaram et al. 2008, "An analysis of data corruption in the stor
 only by scrubbing.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter, deque
 

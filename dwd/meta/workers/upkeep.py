@@ -4,8 +4,6 @@ It removes rows left by a split, abandoned uploads, old tombstones, expired tras
 command.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 from dwd.base.clock import Clock

@@ -6,8 +6,6 @@ does the start of an old store. This worker raises a group that they missed, suc
 While no group is behind, the check reads only memory. So it does not wake idle (hibernating) groups.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import structlog

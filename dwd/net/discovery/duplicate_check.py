@@ -5,8 +5,6 @@ addresses, and its peers probe the addresses that they know. Twins that both pas
 same time or cannot reach the peers, are told apart later (`dwd.net.discovery.core.twins`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from dwd.base.errors import Conflict

@@ -9,8 +9,6 @@ addresses changed find each other through a seed, or through any node that kept 
 At other times, it probes only the nodes for which it knows more than one address.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Sequence
 

@@ -1,7 +1,5 @@
 """The interface by which a node announces its address. `GrpcGossip` implements it, and tests have a fake."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from dwd.base.frozen import frozen

@@ -10,8 +10,6 @@ A damaged or missing file only delays discovery. The node then derives a new inc
 other addresses from its peers again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import secrets

@@ -10,8 +10,6 @@ Hazard: a request sent just as an idle connection is closed is lost, as at any k
 Source: RFC 9112 sections 9.5 and 9.6.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

@@ -13,8 +13,6 @@ Hazard: a proxy resolves the name again. Only its own rules can block an address
 Source: OWASP "Server-Side Request Forgery Prevention Cheat Sheet"; IANA's registries of special-purpose addresses.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import json

@@ -6,8 +6,6 @@ settings file takes them from the variables that override that section.
 Invariant: the proxy's credentials appear in no error and no repr.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import ssl

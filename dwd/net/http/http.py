@@ -7,8 +7,6 @@ Hazard: by default, aiohttp decompresses bodies sent with `Content-Encoding: gzi
 So `auto_decompress` must stay off.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import struct

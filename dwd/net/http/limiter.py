@@ -23,8 +23,6 @@ Invariant: each admitted connection has a `Permit`. The limiter's counts of conn
 over the permits that are not yet released.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections import OrderedDict
 from collections.abc import Callable

@@ -12,8 +12,6 @@ When descriptors run out, a reserved descriptor is used to accept and reject the
 would stay in the backlog and keep waking the event loop.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

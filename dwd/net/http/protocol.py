@@ -14,8 +14,6 @@ change them, so pyproject.toml sets an upper bound on its version.
 * `_close` and `_force_close` make aiohttp discard incoming bytes.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Any

@@ -5,8 +5,6 @@ X-Forwarded-For is read from the right, up to the first address that is not trus
 Source: HAProxy, "The PROXY protocol, versions 1 & 2".
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import re

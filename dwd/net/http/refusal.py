@@ -1,7 +1,5 @@
 """Sends an error response over TLS to connections that the limiter has rejected."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from contextlib import suppress

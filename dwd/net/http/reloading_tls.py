@@ -4,8 +4,6 @@ Hazard: OpenSSL drops a context's key when a certificate does not match it, and 
 So every certificate is loaded into a new context.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import ssl

@@ -1,7 +1,5 @@
 """Opens a port before the daemon has loaded. Clients wait in its backlog, until a listener takes the socket over."""
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Iterator

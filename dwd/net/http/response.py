@@ -5,8 +5,6 @@ Invariants: no header contains a line break; a body never exceeds its declared l
 Source: RFC 9112 sections 4 (status line), 6.3 (length of a body), 7.1 (chunks) and 9.3 (persistence).
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from http import HTTPStatus
 

@@ -6,8 +6,6 @@ code to watch a socket that a transport owns. So this module watches such socket
 Hazard: with uvloop, using a closed socket raises ValueError instead of OSError, so both must be caught.
 """
 
-from __future__ import annotations
-
 import asyncio
 import fcntl
 import select

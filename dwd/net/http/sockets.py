@@ -1,7 +1,5 @@
 """Binds listening TCP sockets, for one process or for several that share a port."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import ipaddress

@@ -1,7 +1,5 @@
 """Creates the daemon's TLS contexts according to `dwd.base.crypto_policy`. gRPC uses its own TLS library instead."""
 
-from __future__ import annotations
-
 import _ssl
 import ctypes
 import os

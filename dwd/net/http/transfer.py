@@ -1,7 +1,5 @@
 """Measures how long a request waits for its client, as opposed to how long the node works on it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Generates S3 access keys and encrypts their secrets."""
 
-from __future__ import annotations
-
 import re
 import secrets
 import string

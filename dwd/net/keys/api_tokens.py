@@ -6,8 +6,6 @@ The ID is public. Only a digest of the full token is stored. The secret has 256 
 the digest needs no salt and no slow hash. Scanners for leaked secrets recognize the token by its prefix.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import re

@@ -5,8 +5,6 @@ The metadata layer can read the header without having the key.
     box: [1 format = 1][4 key version][16 salt][12 nonce][ciphertext][16 tag]      big-endian
 """
 
-from __future__ import annotations
-
 import struct
 
 from dwd.base.errors import Corrupt

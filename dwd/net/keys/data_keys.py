@@ -20,8 +20,6 @@ it is destroyed only once they have archived the bucket's last changes.
 Source: RFC 2104, RFC 5869; the hierarchy is that of SSE-S3 with S3 bucket keys.
 """
 
-from __future__ import annotations
-
 import hmac
 import os
 from dataclasses import field

@@ -6,8 +6,6 @@ Python caches the algorithms that it has fetched. No program can tell whether a 
 Source: OpenSSL, fips_module(7) and OSSL_PROVIDER(3).
 """
 
-from __future__ import annotations
-
 import _hashlib
 import ctypes
 import hashlib

@@ -19,8 +19,6 @@ Invariants:
 Source: NIST SP 800-38D; RFC 5869; the salted-subkey idea is that of XAES-256-GCM and of the AWS Encryption SDK.
 """
 
-from __future__ import annotations
-
 import os
 import struct
 from collections.abc import Callable, Mapping

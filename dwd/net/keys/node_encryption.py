@@ -9,8 +9,6 @@ once, so its nonce is all zeros. `context` names the box's purpose and owner, an
 Source: RFC 7748, RFC 5869; the construction is that of ECIES (SEC 1, 5.1).
 """
 
-from __future__ import annotations
-
 from dataclasses import field
 
 from cryptography.exceptions import InvalidTag

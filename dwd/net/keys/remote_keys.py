@@ -1,7 +1,5 @@
 """Encrypts the credentials of remote S3 servers for storage in the control Raft group."""
 
-from __future__ import annotations
-
 import json
 
 from dwd.net.keys.keyring import Keyring

@@ -1,7 +1,5 @@
 """Reads and writes the Ed25519 key files that sign release artifacts and advisory databases."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from cryptography.exceptions import UnsupportedAlgorithm

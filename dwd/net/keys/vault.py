@@ -8,8 +8,6 @@ Invariant: a key that Vault returns is used only if it matches the fingerprint t
 Source: Vault's HTTP API, "Transit secrets engine", "AppRole auth method" and "Token auth method".
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import hmac

@@ -6,8 +6,6 @@ the response, and `finish` once, whatever happened.
 Invariants: a bug in a check rejects the request. A failing observer affects neither the request nor other observers.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager, nullcontext, suppress
 from dataclasses import replace

@@ -3,8 +3,6 @@
 Outside of a request, nothing is recorded.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import AbstractAsyncContextManager, contextmanager, nullcontext
 from contextvars import ContextVar

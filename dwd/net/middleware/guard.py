@@ -1,7 +1,5 @@
 """Defines the hook that reports destructive operations, and can make them wait for approval."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import AbstractAsyncContextManager
 from typing import TYPE_CHECKING, Protocol

@@ -4,8 +4,6 @@ Invariants: memory is bounded, and key IDs that do not exist never displace thos
 Hazard: an ID that does not exist may be a secret that a client put into the wrong field.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable, Iterator
 from dataclasses import field, replace

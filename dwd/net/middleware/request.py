@@ -3,8 +3,6 @@
 The middleware passes this description to its checks and to its observers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import IntEnum, StrEnum

@@ -9,8 +9,6 @@ join certificate's lifetime is given in minutes, up to JOIN_MINUTES_MAX.
 Source: RFC 5280.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Sequence
 from dataclasses import field

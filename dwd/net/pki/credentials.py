@@ -1,7 +1,5 @@
 """Defines the credentials for mutual TLS: a certificate, its key and the trusted CAs."""
 
-from __future__ import annotations
-
 from dataclasses import field
 
 from cryptography import x509

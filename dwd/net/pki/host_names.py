@@ -1,7 +1,5 @@
 """Tells whether TLS clients accept a server's certificate for a host name. Whether they trust its CA is not known."""
 
-from __future__ import annotations
-
 from cryptography import x509
 
 from dwd.base.units import format_time

@@ -14,8 +14,6 @@ than 1, and prints that value. Once the cluster is too new for 1.0, the format i
 supervisor that is older than its daemon can still load the identity.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Iterable

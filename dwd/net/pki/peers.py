@@ -11,8 +11,6 @@ Hazard: parsing an identity verifies neither the certificate's chain nor its dat
 a peer. Call `check_validity` for a certificate that was read from disk, or that may have expired during a long stream.
 """
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, datetime
 from enum import Enum

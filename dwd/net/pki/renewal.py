@@ -5,8 +5,6 @@ renewal keeps failing, a warning is raised with 21 days left, and an urgent aler
 shorter lifetimes.
 """
 
-from __future__ import annotations
-
 from datetime import timedelta
 from enum import IntEnum
 

@@ -1,7 +1,5 @@
 """Re-encrypts secrets with the cluster's newest key. Their plaintext exists only in memory."""
 
-from __future__ import annotations
-
 from dwd.net.keys import access_keys, remote_keys
 from dwd.net.keys.boxes import box_version
 from dwd.net.keys.data_keys import BUCKET_PURPOSE, NAMED_PURPOSE

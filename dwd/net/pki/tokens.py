@@ -9,8 +9,6 @@ machine verifies the server, and a short-lived client certificate of kind `join`
 Hazard: whoever has the token can join until it expires. It is a secret: shown once, never logged.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import re

@@ -4,8 +4,6 @@ During a CA rotation the bundle has two CAs, and certificates from either are tr
 digits of its certificate's SHA-256.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from cryptography import x509

@@ -1,7 +1,5 @@
 """Defines the authorization check that the server runs before every call, and the server's limits."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Protocol
 

@@ -1,7 +1,5 @@
 """Makes gRPC calls with a deadline, and converts their errors to DwError."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager

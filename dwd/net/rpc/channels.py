@@ -6,8 +6,6 @@ reconnects within about a second. `dwd.net.rpc.options` sets the back-off.
 Invariant: a channel to a node connects only to a server whose certificate names that node.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import socket

@@ -6,8 +6,6 @@ A broken connection or a timeout leaves no metadata. The caller then says with t
 have changed the peer's state. If it may have, the error is OutcomeUnknown.
 """
 
-from __future__ import annotations
-
 from typing import Any, NoReturn
 
 import grpc

@@ -4,8 +4,6 @@ Invariants: no handler runs for an unauthorized peer. Tracebacks and the text of
 the caller gets a request ID. A stream that the server ends always carries the reason.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import secrets

@@ -1,7 +1,5 @@
 """Tracks a server's calls in progress by peer, in order to limit and terminate them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Callable

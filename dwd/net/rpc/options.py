@@ -16,8 +16,6 @@
 * Connections never go through a proxy named in the environment, and never share a port with a second daemon.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from dwd.base.errors import InvariantViolation

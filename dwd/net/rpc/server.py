@@ -5,8 +5,6 @@ separately. `close_peer` ends a removed member's streams at once. A periodic swe
 node's certificate expires.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

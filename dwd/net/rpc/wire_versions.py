@@ -5,8 +5,6 @@ no range is assumed to support only version 1. If the two nodes have no version 
 error that names both ranges.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 

@@ -3,8 +3,6 @@
 The data comes from this node's replica of the control Raft group. Each layout is decoded only once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from dwd.base.errors import Unavailable

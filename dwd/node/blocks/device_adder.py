@@ -4,8 +4,6 @@ Invariant: a directory is recorded (`dwd.node.config.added_devices`) before its 
 stores data is found at the next start.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Callable

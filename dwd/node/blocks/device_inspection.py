@@ -1,7 +1,5 @@
 """Finds out what a device directory contains, and whether its disk seems to be mounted. It changes nothing."""
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from pathlib import Path

@@ -5,8 +5,6 @@ rebuilt from devices that have just responded. It is not enough that the control
 healthy. Their nodes may also have started without their disks, and not reported that yet.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Awaitable, Callable, Set

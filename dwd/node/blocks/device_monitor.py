@@ -1,7 +1,5 @@
 """Monitors this node's device directories: opens them, detects failures, and takes back the disks that return."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 

@@ -6,8 +6,6 @@ Invariants:
 * Each directory is accessed only on threads of its own, so a hung disk delays no other.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from concurrent.futures import Executor

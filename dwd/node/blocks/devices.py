@@ -1,7 +1,5 @@
 """The configured device directories of this node, and the state of each."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import Enum, auto
 from pathlib import Path

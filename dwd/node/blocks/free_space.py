@@ -6,8 +6,6 @@ node, so it is deleted with the node:
     low_space.DEVICE   "low" or "scarce"
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from dwd.base.clock import Clock

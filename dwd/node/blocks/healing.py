@@ -1,7 +1,5 @@
 """Builds the components that repair the blocks of the shards that this node leads."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from functools import partial

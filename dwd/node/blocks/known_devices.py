@@ -5,8 +5,6 @@ The record is a file in the node's identity directory, so it does not depend on 
 devices.json: {path: {"device": hex ID, "mount": path, "inner_path": path, "displaced": [hex ID], "excluded": bool}}
 """
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

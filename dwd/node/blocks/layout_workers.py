@@ -17,8 +17,6 @@ layouts retire around it. Devices reject writes below the oldest layout in use
 (`dwd.blocks.devices.fence`). A late write for a layout in a gap is refused by its shard, and leaves only orphans.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from itertools import pairwise, takewhile

@@ -4,8 +4,6 @@ The orphan sweep deletes fragments that no metadata refers to. It deletes a frag
 to find its block.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 

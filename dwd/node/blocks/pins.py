@@ -1,7 +1,5 @@
 """Shares pins between nodes. A pin protects a block from garbage collection while it is being read."""
 
-from __future__ import annotations
-
 from dwd.base.ids import NodeId, stamp_ms
 from dwd.blocks.devices.ports import DeviceService
 from dwd.blocks.pins.cluster import SILENCE_SECONDS, ClusterPins

@@ -1,7 +1,5 @@
 """Connects this node to external S3 servers (remotes), which are used for transfers and as storage tiers."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 

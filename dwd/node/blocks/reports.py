@@ -1,7 +1,5 @@
 """Reports this node's devices and block health to operators."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from dwd.api.admin.context import DeviceReport, Exposure

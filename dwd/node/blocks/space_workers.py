@@ -1,7 +1,5 @@
 """Builds the workers that report free space, and free that of unneeded fragments and bundles (shared blocks)."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from dwd.api.admin.recoveries import list_recovery_records

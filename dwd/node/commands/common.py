@@ -1,7 +1,5 @@
 """The options that the commands of `dwd` share, and how they print."""
 
-from __future__ import annotations
-
 import errno
 import sys
 from collections.abc import Iterator

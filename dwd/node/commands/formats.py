@@ -1,7 +1,5 @@
 """The commands about, trial, examine and migrate, which check this binary's compatibility and update its settings."""
 
-from __future__ import annotations
-
 import json
 import os
 from dataclasses import asdict

@@ -3,8 +3,6 @@
 Source: MinIO's cmd/main.go and cmd/server-main.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The commands `dwd pod`, which the Helm chart and upgrades run in pods."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The command `dwd rejoin`."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """The command `dwd server`, which takes the command line of `minio server`."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

@@ -1,7 +1,5 @@
 """The commands `dwd set-aside list`, `export` and `dismiss`."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """The `dwd slot` commands, which install releases side by side and run the active release under a supervisor."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """Derives the rules for a setting's valid values from its declaration."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from enum import Enum
 from pathlib import Path

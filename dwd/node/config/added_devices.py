@@ -7,8 +7,6 @@ Hazard: the metadata copy and the shares of its key may be on added devices. So 
 find them without it, and reads the list from any device that it still knows.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Callable, Iterable, Sequence

@@ -3,8 +3,6 @@
 `dwd check-config` and the starting daemon run these checks. They change nothing, but block briefly.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Container, Iterator

@@ -1,7 +1,5 @@
 """Chooses the client limits that are not configured, based on this machine's resources."""
 
-from __future__ import annotations
-
 from math import ceil
 
 from dwd.api.config import Gateway

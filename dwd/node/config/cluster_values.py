@@ -3,8 +3,6 @@
 A value in the node's file or environment overrides the cluster's.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import Enum
 from typing import Any

@@ -12,8 +12,6 @@ Invariant: connections never use descriptors that storage may need. The exceptio
 connections would get almost none. `FdBudget.is_too_low` is then true.
 """
 
-from __future__ import annotations
-
 from dwd.base.connection_shares import DAEMON_CONNECTIONS
 from dwd.net.rpc.bulk.tickets import SERVED_A_PROCESS, BulkMode, get_bulk_socket_limit
 from dwd.node.config.client_limits import (

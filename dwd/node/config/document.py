@@ -1,7 +1,5 @@
 """Generates deploy/dwd.toml from the settings, with each key's description and commented-out default."""
 
-from __future__ import annotations
-
 import inspect
 import json
 import textwrap

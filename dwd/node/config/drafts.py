@@ -1,7 +1,5 @@
 """Loads settings that are not in their file yet, and changes a file so that other machines can reach its node."""
 
-from __future__ import annotations
-
 import socket
 import tempfile
 from collections.abc import Container, Mapping

@@ -1,7 +1,5 @@
 """Defines the `[egress]` section of dwd.toml."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Annotated

@@ -1,7 +1,5 @@
 """Errors in the settings. They are collected and reported together."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

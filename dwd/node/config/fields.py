@@ -1,7 +1,5 @@
 """Exposes the settings as fields that `dwctl validate` can explain and check."""
 
-from __future__ import annotations
-
 from dwd.base.frozen import frozen
 from dwd.base.validation.fields import Refusal, field_error, register_field
 from dwd.node.config.accepted import list_field_rules

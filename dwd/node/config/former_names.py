@@ -3,8 +3,6 @@
 A former name works in every later release, with a warning. `dwd migrate` rewrites a file to the present names.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Lists a daemon's effective settings for `dwctl config show`."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from dataclasses import replace

@@ -5,8 +5,6 @@ Unknown keys and variables are errors, so that a typo is never ignored. The erro
 Values of fields marked secret are never echoed, nor are values of unknown keys.
 """
 
-from __future__ import annotations
-
 import difflib
 import errno
 import re

@@ -3,8 +3,6 @@
 Nobody knows how all clients connect. So a change that must lock some out is refused, and one that may is confirmed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from urllib.parse import urlsplit
 

@@ -1,7 +1,5 @@
 """The environment variables of `dwd quickstart`. They are not settings, and other commands ignore them."""
 
-from __future__ import annotations
-
 KEY_ID = "DWD_QUICKSTART_ACCESS_KEY"
 KEY_SECRET = "DWD_QUICKSTART_SECRET_KEY"  # noqa: S105 - the name of a variable
 BUCKETS = "DWD_QUICKSTART_BUCKETS"

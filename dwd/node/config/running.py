@@ -4,8 +4,6 @@ A node needs its settings before it can open its metadata. It therefore keeps a 
 identity directory. `dwd join` writes the first copy.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator
 from dataclasses import field, replace

@@ -7,8 +7,6 @@ Invariant: importing this module fails unless every setting is declared exactly 
 Hazard: a setting that names a file, a program or a trusted key must belong to the machine, so that no API changes it.
 """
 
-from __future__ import annotations
-
 from dwd.base.errors import InvariantViolation
 from dwd.base.frozen import frozen
 from dwd.node.config.load import sections_of

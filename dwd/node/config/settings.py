@@ -1,7 +1,5 @@
 """Defines all settings of a daemon, and the constraints between them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Sets and renames keys in the text of a settings file. Comments, order and the rest stay as people wrote them."""
 
-from __future__ import annotations
-
 import json
 import re
 from codecs import BOM_UTF8

@@ -9,8 +9,6 @@ This file is read before any other is opened, so that a binary can refuse data t
 "2 (finalised at dwd 1.1)", so that the error of dwd 1.0 explains the cause.
 """
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

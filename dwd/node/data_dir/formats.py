@@ -3,8 +3,6 @@
 `dwd about` and docs/versions.md show this list.
 """
 
-from __future__ import annotations
-
 from dwd.base import header_format
 from dwd.base.formats import evidence_packages
 from dwd.base.formats.audit import events

@@ -12,8 +12,6 @@ directory stands in for them, which changes when the files are copied.
 Hazard: a copy that keeps the address, a network card or that number cannot be told from a restart.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from dwd.base.frozen import frozen

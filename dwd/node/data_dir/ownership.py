@@ -1,7 +1,5 @@
 """Finds who runs a command, and switches to the user who owns the node's files."""
 
-from __future__ import annotations
-
 import os
 import pwd
 from collections.abc import Iterator, Mapping

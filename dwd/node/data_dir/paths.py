@@ -1,7 +1,5 @@
 """Locks the data directory and checks which node it belongs to, so that no other daemon or node can use it."""
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os

@@ -12,8 +12,6 @@ Hazard: a rollback to a moment *after* the node's last start is not detected, be
 roll back the disk of a stopped node, also empty the directory before you start the node.
 """
 
-from __future__ import annotations
-
 import json
 import threading
 from pathlib import Path

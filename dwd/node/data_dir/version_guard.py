@@ -4,8 +4,6 @@ The active version determines which data formats the cluster may use. At startup
 to check that it supports the data.
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import AsyncIterator, Callable

@@ -4,8 +4,6 @@ Invariants: the device counts as FAILED while its process does not respond. Afte
 opens the device until the daemon restarts.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import subprocess

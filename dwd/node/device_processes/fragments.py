@@ -3,8 +3,6 @@
 These are the daemon's own requests, and those that other nodes sent to it over gRPC.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Awaitable, Mapping, Sequence

@@ -4,8 +4,6 @@ The devices' background work runs in their processes, but the daemon triggers ea
 therefore show, throttle and pause that work like any of the daemon's own.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Callable, Collection, Mapping, Sequence

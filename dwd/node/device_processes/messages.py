@@ -1,7 +1,5 @@
 """The messages between the daemon and a device process."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from dwd.base.frozen import frozen

@@ -1,7 +1,5 @@
 """Runs the process of a device until its daemon disconnects."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import signal

@@ -1,7 +1,5 @@
 """The messages with which the daemon asks a device process to rebuild lost erasure-coded fragments."""
 
-from __future__ import annotations
-
 from dwd.base.balance import Strategy
 from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId

@@ -5,8 +5,6 @@ This fallback is always safe. At worst, a rebuild that runs twice leaves unused 
 (`dwd.blocks.healing.rebuild`).
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 

@@ -3,8 +3,6 @@
 The session's module is imported at the first request, so a process that never rebuilds does not load gRPC.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections import deque

@@ -4,8 +4,6 @@ Invariant: a rebuild never relies on a view of the cluster from an earlier reque
 their addresses and the node's certificate. Only layouts (placement tables) are cached, and those never change.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from socket import socket
 

@@ -1,7 +1,5 @@
 """The RPC methods that the daemon and a device process offer each other."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from concurrent.futures import Executor
 from typing import Protocol

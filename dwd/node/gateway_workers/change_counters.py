@@ -11,8 +11,6 @@ Invariant: the daemon counts a change here before it answers the command that ma
 for each request. So once a key is revoked through this node, every worker rejects it, without waiting for a message.
 """
 
-from __future__ import annotations
-
 import mmap
 import os
 import threading

@@ -5,8 +5,6 @@ socket pair and sends one end over the local socket. If the target device runs i
 carries the device's id.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Callable, Iterator

@@ -3,8 +3,6 @@
 The most frequent messages are binary, and the others are JSON.
 """
 
-from __future__ import annotations
-
 import json
 import struct
 from dataclasses import asdict, field

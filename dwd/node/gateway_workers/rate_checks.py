@@ -9,8 +9,6 @@ Invariant: only the daemon has token buckets, and workers keep no allowance of t
 with any number of workers.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Awaitable, Callable

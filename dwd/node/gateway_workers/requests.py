@@ -8,8 +8,6 @@ original order. The order matters: a read and then an overwrite is a sign of ran
 not. Each also carries its time, by which the daemon orders it among the requests of other processes.
 """
 
-from __future__ import annotations
-
 import json
 from collections import deque
 from collections.abc import Iterator

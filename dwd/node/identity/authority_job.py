@@ -13,8 +13,6 @@ The old CA stays trusted for existing operators and tokens until it is dropped. 
 resumes from the state of the control group and the nodes.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Protocol

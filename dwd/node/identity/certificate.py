@@ -6,8 +6,6 @@ They are replaced without downtime: new connections use the newest, and calls on
 Invariant: a new certificate or list of CAs is written to disk before it takes effect.
 """
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from typing import Protocol

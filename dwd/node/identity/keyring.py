@@ -7,8 +7,6 @@ secret therefore also has the keyring in its replica. A request may still read t
 is updated. For that case, the keyring calls `refresh` before it reports a missing key.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import structlog

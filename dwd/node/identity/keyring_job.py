@@ -13,8 +13,6 @@ A crash at any point is safe. A new key that was not committed is discarded, eac
 compare-and-swap, and old keys stay until the last step.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator, Callable, Mapping
 from typing import Protocol

@@ -5,8 +5,6 @@ The daemon signs the certificate, and records that in its log and in the cluster
 directory already has an operator key, that key is reused. Otherwise a new one is generated.
 """
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

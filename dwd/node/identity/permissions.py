@@ -1,7 +1,5 @@
 """Restricts the node's keys to their owner at every start."""
 
-from __future__ import annotations
-
 import structlog
 
 from dwd.net.pki.identity import NODE_FILE, SEALING_FILE

@@ -19,8 +19,6 @@ Hazard: the local control database may lack the cluster's latest changes. It may
 is locked.
 """
 
-from __future__ import annotations
-
 import asyncio
 import getpass
 import os

@@ -4,8 +4,6 @@ The record is identity_dir/recovered.json, and the daemon logs it when it starts
 entry says when the command ran, who ran it, and which certificate replaced which.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import asdict, fields
 from datetime import datetime

@@ -11,8 +11,6 @@ Invariants:
 * No certificate is issued while the clock is known to be wrong.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from functools import partial

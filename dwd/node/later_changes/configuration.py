@@ -3,8 +3,6 @@
 Each is described by its command and the name that it concerns. No value is shown, because values may be secret.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import LiteralString

@@ -3,8 +3,6 @@
 Source: Ongaro & Ousterhout 2014, 5.3 (two logs with the same term at one index are equal up to that index).
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from dwd.base.frozen import frozen

@@ -7,8 +7,6 @@
 Invariant: a key is used as a path only if it stays inside its bucket's folder. A file appears only once it is complete.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Callable, Iterable

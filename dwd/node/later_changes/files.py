@@ -7,8 +7,6 @@ data_dir/set-aside/EPOCH/
     later/summary.json      the `Summary`, which is written last
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from enum import StrEnum
 from pathlib import Path

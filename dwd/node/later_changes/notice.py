@@ -1,7 +1,5 @@
 """Keeps the cluster's notice of this node's later changes up to date (`dwd.meta.set_aside_notices`)."""
 
-from __future__ import annotations
-
 import asyncio
 
 import structlog

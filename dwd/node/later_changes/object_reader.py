@@ -1,7 +1,5 @@
 """Reads an object whose metadata is in replicas that were set aside, and whose fragments are in the running cluster."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import aclosing, suppress

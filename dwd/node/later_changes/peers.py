@@ -1,7 +1,5 @@
 """Connects a command on this machine to the cluster's nodes, with this node's key."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 

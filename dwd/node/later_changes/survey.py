@@ -4,8 +4,6 @@ Invariants: the replicas' databases are only copied. The mark is removed only if
 to the recovery, and none has a later change.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

@@ -5,8 +5,6 @@ group's leader plans a new layout and applies it by compare-and-swap. Devices th
 and their writes go to other devices meanwhile.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 from dwd.base.clock import Clock

@@ -5,8 +5,6 @@ joining, which are saved in peers.json. A newer address that a peer announced it
 (`dwd.net.discovery`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import assert_never
 

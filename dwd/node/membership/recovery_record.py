@@ -4,8 +4,6 @@ The record ends the clients' wait for that repair, makes the orphan sweep keep f
 may be lost.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 import structlog

@@ -12,8 +12,6 @@ Invariant: a node considers itself removed only if told so by a node of its clus
 copy of the control state.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Awaitable, Callable, Mapping
 

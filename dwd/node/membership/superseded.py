@@ -7,8 +7,6 @@ this file, and refuses to start while the file exists:
     identity_dir/superseded   the node id and the other daemon's address, separated by a space
 """
 
-from __future__ import annotations
-
 from dwd.base.errors import Conflict
 from dwd.base.ids import NodeId, hex_id
 from dwd.net.discovery.duplicate_check import RUNS_ELSEWHERE

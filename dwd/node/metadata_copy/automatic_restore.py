@@ -4,8 +4,6 @@ Invariant: this never gives up changes that may still exist on a disk that is no
 nodes. It refuses instead, and the operator can overrule that with `dwd restore-metadata`.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

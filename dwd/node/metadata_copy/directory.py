@@ -3,8 +3,6 @@
 If the device is served by a child process of its own, this code runs there. Records arrive already encrypted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from contextlib import closing
 from enum import Enum

@@ -1,7 +1,5 @@
 """Runs calls to a disk that may hang. Each has its own thread, which does not keep the process from exiting."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import threading

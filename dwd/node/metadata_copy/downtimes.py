@@ -8,8 +8,6 @@ now. A disk may later return with a copy that was changed during that period. Th
 copy has changes that data_dir lacks.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from dwd.base.errors import DwError

@@ -4,8 +4,6 @@ Such a node is called fenced, and rejoins without its replicas. But a node witho
 of its devices has a metadata copy that could be restored. The copy is renamed, because it may be the last of a group.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 

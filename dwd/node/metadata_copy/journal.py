@@ -11,8 +11,6 @@ Invariants:
   voter never replaces an entry. A crash may leave entries here that the node's log lacks, so the next run starts anew.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import replace

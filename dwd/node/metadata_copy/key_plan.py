@@ -7,8 +7,6 @@ loss of either. An identity_dir that was kept off the data disks is never given 
 Invariant: a device that is absent or slow to open never causes a share to be erased, or a whole key to be written.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence, Set
 from itertools import combinations
 

@@ -9,8 +9,6 @@ share for a partner that is gone, which makes the partner's share worthless. Two
 The pads are derived from the key, so each device's file can be written on its own, and again after a crash.
 """
 
-from __future__ import annotations
-
 import hmac
 import os
 from collections.abc import Collection, Iterator

@@ -10,8 +10,6 @@ mirror then rejoins by itself, as with `dwd rejoin`. Taking its replicas back do
 Invariant: replicas that were set aside are only ever copied, so every step can be repeated or undone.
 """
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from collections.abc import Callable

@@ -8,8 +8,6 @@ The manifest is not encrypted, so that a node without its key can tell that a co
 Invariant: the log positions of all groups in a manifest were captured at the same instant.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping, Sequence
 from pathlib import Path

@@ -11,8 +11,6 @@ Invariant: a restored replica is deleted only if a working replica elsewhere has
 interruption, either the node asks for another restore, or `dwctl status` names the command that recovers the groups.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Iterable, Mapping
 from contextlib import closing

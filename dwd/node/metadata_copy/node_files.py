@@ -4,8 +4,6 @@ The metadata copy is a backup of the node's metadata on its data devices. It nev
 private key that decrypts it. The devices have shares of that key instead (`key_shares`).
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import field
 from pathlib import Path

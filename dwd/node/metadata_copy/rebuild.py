@@ -1,7 +1,5 @@
 """Rebuilds the databases and the Raft log in an empty data_dir from the metadata copy (a backup) on one device."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from contextlib import ExitStack, closing

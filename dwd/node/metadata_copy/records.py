@@ -5,8 +5,6 @@ zstd, and encrypted so that only the node's private key (sealing.key) decrypts i
 authenticated, so a misplaced record fails to decrypt.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 from itertools import islice

@@ -3,8 +3,6 @@
 Both leave an empty directory. But a disk that is not mounted may return with changes that the metadata copy lacks.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 

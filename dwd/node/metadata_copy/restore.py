@@ -8,8 +8,6 @@ Invariants:
   last, so an interrupted restore can be repeated.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """Finds the metadata copies on a stopped node's devices, and refuses a start if metadata must be restored first."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import wait
 from functools import partial

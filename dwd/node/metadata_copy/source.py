@@ -8,8 +8,6 @@ Hazard: closing any descriptor of a file drops the locks that SQLite holds on it
 until its database is removed or the node stops.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager, suppress

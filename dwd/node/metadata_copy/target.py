@@ -3,8 +3,6 @@
 The copy is written in the background, and failed writes are retried.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable, Coroutine, Mapping

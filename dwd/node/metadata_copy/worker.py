@@ -5,8 +5,6 @@ shares of the key. Raft log compaction and fragment deletion call into this modu
 caught up. So does every proposal on the only node of a cluster (`journal`).
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import AsyncIterator, Callable, Sequence

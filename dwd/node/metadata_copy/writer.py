@@ -9,8 +9,6 @@ Invariants:
 * A writer is not used again after `advance` has failed. A new writer never appends to a segment of an earlier one.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Mapping, Sequence

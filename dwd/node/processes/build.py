@@ -1,7 +1,5 @@
 """Checks that a daemon and its child processes run the same source code, so that their messages need no versions."""
 
-from __future__ import annotations
-
 import hashlib
 import sys
 from pathlib import Path

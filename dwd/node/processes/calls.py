@@ -8,8 +8,6 @@
 client's request. Calls from the daemon and calls from the child use separate pairs of sockets.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import nullcontext, suppress

@@ -1,7 +1,5 @@
 """Starts a child process of the daemon, drains it, and describes why it failed."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -3,8 +3,6 @@
 Arguments and results are encoded as JSON according to the method's type annotations.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable
 from functools import cache

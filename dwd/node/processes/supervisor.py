@@ -4,8 +4,6 @@ Timeouts are measured by counting short waits, not by reading the clock. If the 
 the pause counts as one wait, and the worker does not look hung.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable, Mapping

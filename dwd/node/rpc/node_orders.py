@@ -1,7 +1,5 @@
 """Serves the calls with which a job changes this node: adding a device, and restarting the daemon."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

@@ -1,7 +1,5 @@
 """Builds the admin service for bucket configuration, which needs the S3 API's parsers."""
 
-from __future__ import annotations
-
 from dwd.api.admin.context import OPERATOR, AdminContext
 from dwd.api.s3.rpc.bucket_configuration import BucketConfigurationServicer
 

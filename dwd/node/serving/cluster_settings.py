@@ -1,7 +1,5 @@
 """Passes the cluster's values of node settings to this node, and reports those that wait for a restart."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Builds a node's web console from its settings and the admin API."""
 
-from __future__ import annotations
-
 from functools import partial
 from urllib.parse import urlsplit
 

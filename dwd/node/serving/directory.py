@@ -1,7 +1,5 @@
 """Connects STS and the console to the LDAP feature, which is imported at the first sign-in."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from dwd.base.errors import InvalidArgument

@@ -1,7 +1,5 @@
 """Turns the settings into the options of an S3 server."""
 
-from __future__ import annotations
-
 import ssl
 from math import ceil
 

@@ -1,7 +1,5 @@
 """Starts a node's external interfaces: the object service, S3, the admin API, gRPC and the readiness checks."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import AsyncIterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager

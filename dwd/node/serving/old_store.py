@@ -5,8 +5,6 @@ operator needs to see its state or recover its quorum. All other code may theref
 passes through the earlier versions too, so a node that joins waits here for a moment.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from dwd.base.errors import Unavailable

@@ -1,7 +1,5 @@
 """Builds a node's Operators service."""
 
-from __future__ import annotations
-
 from dwd.api.admin.emergency_operators import EmergencyOperators
 from dwd.api.admin.rpc.operators import OperatorsServicer
 from dwd.features.context import FeatureContext

@@ -7,8 +7,6 @@ Invariant: a node counts as started even if it is draining or its devices have f
 replicas and data have been moved elsewhere, and a supervisor would kill it if it did not report having started.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Builds a node's REST listener from its settings and components."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import replace

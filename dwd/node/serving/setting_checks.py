@@ -1,7 +1,5 @@
 """Judges a proposed change of the cluster's node settings by what it would do to this node."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from cryptography import x509

@@ -7,8 +7,6 @@
 4. Everything else stops. Until this step, the node still votes and serves fragments.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 from dwd.base.admission import FAILED_DRAIN_SECONDS, Admission

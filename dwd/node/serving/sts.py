@@ -1,7 +1,5 @@
 """Builds the issuer of STS sessions. This module and the JOSE library are loaded at the first STS request."""
 
-from __future__ import annotations
-
 from dwd.features.context import FeatureContext
 from dwd.node.serving.directory import LazyDirectory
 from dwd.objects.iam.issuer import SessionIssuer

@@ -3,8 +3,6 @@
 Invariant: no node-to-node method is admitted here.
 """
 
-from __future__ import annotations
-
 from dwd.api.admin.rpc.handlers import AdminHandlers
 from dwd.api.admin.tokens import role_of_bearer
 from dwd.api.plugins.registry import METHODS, require_may_call

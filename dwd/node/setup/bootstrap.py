@@ -4,8 +4,6 @@ It creates the Raft groups with this node as their only voter. It then commits t
 in an encrypted bootstrap file, and deletes that file. Every step is idempotent.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress

@@ -3,8 +3,6 @@
 It also works while the daemon runs, because people check before a restart.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterator
 
 from dwd.base.clock import Clock

@@ -3,8 +3,6 @@
 Invariant: errors never quote the access key's variables, because any of them may hold the secret by mistake.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 

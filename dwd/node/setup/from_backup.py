@@ -1,7 +1,5 @@
 """`dwd init --from-backup`: checks that the backup is readable before the new cluster is created."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import tempfile

@@ -4,8 +4,6 @@ Invariant: the variables act only if they have changed since this node's last st
 from another region or from dwctl. The keys that the former key made pass to the new one.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import json

@@ -5,8 +5,6 @@ an encrypted file, and neither needs nor starts a daemon. The first `dwd run` cr
 group for cluster-wide state) and commits them to it.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import secrets

@@ -4,8 +4,6 @@ The node's id and keys are saved before the cluster is contacted, so an interrup
 The identity is written last, which completes the join.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Mapping

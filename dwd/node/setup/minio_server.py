@@ -3,8 +3,6 @@
 Invariant: a start changes only the lines that carry its comment, and those that an option sets now.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping, Sequence
 from contextlib import suppress

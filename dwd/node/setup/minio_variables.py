@@ -5,8 +5,6 @@ durability or the audit trail is never without effect. Errors do not quote the r
 token.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Mapping

@@ -7,8 +7,6 @@ DIR/NAME/             asks for a bucket, since scripts for MinIO create buckets 
 DIR/NAME/.dwd-bucket  says that a store has created that bucket
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator, Sequence

@@ -3,8 +3,6 @@
 That grants nothing new: the certificate lies beside the node's key, with which anybody can run `dwd operator-issue`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

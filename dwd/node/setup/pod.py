@@ -5,8 +5,6 @@ Secret already names one. Other pods request a join token through the Secret, an
 Kubernetes runs this command at every start of the pod and after every failure.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Callable

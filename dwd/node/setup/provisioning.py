@@ -3,8 +3,6 @@
 The file is applied first, so that nothing has changed yet if it turns out to be invalid. Every step may be repeated.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import shutil

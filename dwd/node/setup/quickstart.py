@@ -13,8 +13,6 @@
 Every step is idempotent, so an interrupted first start can be run again.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from contextlib import suppress

@@ -3,8 +3,6 @@
 A message is `[length u32][a list, as dwd.base.byte_lists]`. The Raft host bounds the size of its batches.
 """
 
-from __future__ import annotations
-
 import socket
 import struct
 from collections.abc import Sequence

@@ -4,8 +4,6 @@ All other groups share a pool of threads, which pass log entries to child proces
 One hung process may block that whole pool.
 """
 
-from __future__ import annotations
-
 from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP
 from dwd.runtime.serial import ThreadLane, ThreadLanes
 

@@ -3,8 +3,6 @@
 Each shard is assigned to the process with the fewest shards.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import subprocess

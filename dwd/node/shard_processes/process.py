@@ -4,8 +4,6 @@ The process then exits without closing its databases. Closing would sync them, a
 failed sync.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import os

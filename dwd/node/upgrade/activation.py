@@ -1,7 +1,5 @@
 """`dwd slot activate`: switches this node to another release, through the supervisor if it is running."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

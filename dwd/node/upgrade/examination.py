@@ -1,7 +1,5 @@
 """Finds what would keep a release from running on this node under a supervisor."""
 
-from __future__ import annotations
-
 import os
 from functools import partial
 from pathlib import Path

@@ -7,8 +7,6 @@ Hazard: the daemon's own process must never take an image. Closing any descripto
 POSIX locks on that file, including those that SQLite holds.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import shutil

@@ -3,8 +3,6 @@
 It only reads files, so it works even if the daemon and the supervisor do not.
 """
 
-from __future__ import annotations
-
 from dwd.base.frozen import frozen
 from dwd.base.units import counted
 from dwd.features.upgrade.slots.cleanup import rollback_target

@@ -1,7 +1,5 @@
 """Sets up a node's supervisor: the link to the active release, the listener, signals and systemd notifications."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -4,8 +4,6 @@ It opens every replica, recovers the log, and applies the committed entries. It 
 some fragments through it. Data that is too large to copy is checked read-only in place, and the result says so.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, field

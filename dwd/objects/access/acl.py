@@ -3,8 +3,6 @@
 Source: AWS "Access control list (ACL) overview": permissions, predefined groups, canned lists, at most 100 grants.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from enum import Enum
 

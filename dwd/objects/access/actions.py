@@ -5,8 +5,6 @@ Unimplemented actions are included, so that policies written for S3 can be store
 Source: AWS Service Authorization Reference, "Actions, resources, and condition keys for Amazon S3".
 """
 
-from __future__ import annotations
-
 import re
 from enum import Enum
 

@@ -8,8 +8,6 @@ Each value in a policy is written in one of these forms, and is compared with th
 pattern written for one form therefore never matches the other by accident.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 

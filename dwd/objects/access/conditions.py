@@ -9,8 +9,6 @@ operators. An operator with the prefix "ForAnyValue:" is always false in that ca
 Source: AWS IAM "Condition operators", "Multivalued context keys".
 """
 
-from __future__ import annotations
-
 import hashlib
 import operator
 import re

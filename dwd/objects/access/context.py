@@ -1,7 +1,5 @@
 """Looks up and caches a request's condition keys for policy evaluation."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from dwd.base.errors import InvalidArgument

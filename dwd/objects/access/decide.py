@@ -24,8 +24,6 @@ with and without that address, so the address can only take access away.
 Source: AWS "How Amazon S3 authorizes a request", "Policy evaluation logic".
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from enum import Enum
 

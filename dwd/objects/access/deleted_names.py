@@ -4,8 +4,6 @@ Where the name gains access, it becomes `deleted~NAME`, which nobody can be call
 no Deny is lifted. The result is an ordinary document, which every release enforces.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterator

@@ -7,8 +7,6 @@ services, which grants nothing.
 Source: AWS IAM "Grammar of the IAM JSON policy language"; S3 "Policies and permissions in Amazon S3" (20 KB).
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections import Counter

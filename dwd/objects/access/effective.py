@@ -7,8 +7,6 @@ Conditions on the caller's identity are evaluated. Those on the request, such as
 caller, and are reported with the grant.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Generator, Iterable, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Adds the invalid value and its line number to a policy validation error."""
 
-from __future__ import annotations
-
 import json
 import re
 

@@ -3,8 +3,6 @@
 Source: AWS IAM "Global condition context keys"; Amazon S3 "Condition keys".
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import field
 from datetime import UTC, datetime

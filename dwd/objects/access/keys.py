@@ -9,8 +9,6 @@ never take effect.
 Source: AWS Service Authorization Reference, "Condition keys for Amazon S3"; IAM, "AWS global condition context keys".
 """
 
-from __future__ import annotations
-
 from dwd.objects.access.actions import Action
 
 _GLOBAL = frozenset(

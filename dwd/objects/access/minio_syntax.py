@@ -1,7 +1,5 @@
 """Reads the forms of a policy that MinIO accepts and AWS does not, and refuses the actions that MinIO lacks."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Mapping
 from fnmatch import fnmatchcase

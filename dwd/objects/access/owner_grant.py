@@ -1,7 +1,5 @@
 """Tells an ownership that an operator gave, which is a grant, from one that only records who created the bucket."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from dwd.base.formats.bucket_owners import OWNER_GRANT, encode_owner_grant

@@ -8,8 +8,6 @@ two stars and contains a `?` needs a character-by-character scan. A policy may t
 pieces.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from enum import Enum

@@ -1,7 +1,5 @@
 """Finds the statements of a compiled policy that allow or deny a request."""
 
-from __future__ import annotations
-
 from functools import cached_property
 
 from dwd.base.frozen import frozen

@@ -3,8 +3,6 @@
 Messages match those of AWS where possible, because users search for them.
 """
 
-from __future__ import annotations
-
 from enum import Enum
 
 from dwd.base.errors import InvalidArgument

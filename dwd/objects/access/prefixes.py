@@ -1,7 +1,5 @@
 """Decides whether a request is allowed on every object under a prefix. It reads no objects, and denies if unsure."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 

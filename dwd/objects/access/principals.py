@@ -8,8 +8,6 @@ The root of ACCOUNT stands for all users and roles in a Deny. As in AWS, an Allo
 own policies.
 """
 
-from __future__ import annotations
-
 import re
 
 from dwd.base.frozen import frozen

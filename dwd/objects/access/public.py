@@ -6,8 +6,6 @@ callers. Wildcards and address ranges wider than a /8 do not identify anyone.
 Source: AWS "Blocking public access to your Amazon S3 storage", 'The meaning of "public"'.
 """
 
-from __future__ import annotations
-
 from dwd.base.frozen import frozen
 from dwd.objects.access.conditions import Condition, Values
 from dwd.objects.access.policy import Policy, Statement

@@ -1,7 +1,5 @@
 """Holds a caller's identity policies, as opposed to bucket policies."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import field
 

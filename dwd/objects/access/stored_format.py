@@ -10,8 +10,6 @@ An object stores its owner and its ACL. The text is empty if the object is priva
     ["bob", [["bob", "F"]]]
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from dataclasses import replace

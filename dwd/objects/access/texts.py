@@ -4,8 +4,6 @@ Source: AWS IAM "Policy variables and tags": ${aws:username}, ${aws:username, 'd
 characters themselves. A variable's value is literal, so a star in it is not a wildcard.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable
 

@@ -3,8 +3,6 @@
 This only restricts access. `dwd.objects` separately authorizes the user that the token acts as.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import Enum
 

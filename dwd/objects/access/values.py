@@ -1,7 +1,5 @@
 """Parses the numbers, dates and IP addresses in conditions. An invalid value becomes None and matches nothing."""
 
-from __future__ import annotations
-
 import ipaddress
 import math
 from contextlib import suppress

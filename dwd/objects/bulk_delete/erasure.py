@@ -8,8 +8,6 @@ profile may have moved the bytes to other blocks. Both steps are safe to repeat 
 workers whose code they reuse.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Sequence
 from dataclasses import replace
 

@@ -5,8 +5,6 @@ They delete the objects that existed in a bucket, or under a prefix, when the jo
 Locked versions do not stop other deletions. At the end, the job fails and lists the first few locked versions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from functools import partial
 

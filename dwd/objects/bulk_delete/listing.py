@@ -1,7 +1,5 @@
 """Lists what a bulk deletion has to delete, page by page across all shards."""
 
-from __future__ import annotations
-
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, NotFound
 from dwd.base.frozen import frozen

@@ -8,8 +8,6 @@ Invariants:
   refuses the command, and the page of keys is retried.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace

@@ -10,8 +10,6 @@ Source: Amazon S3 User Guide, "Checking object integrity". CRCs are combined as 
 bytes multiplies the CRC by x^(8n) modulo the polynomial, and that factor is found by squaring matrices over GF(2).
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import hashlib

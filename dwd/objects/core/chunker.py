@@ -1,7 +1,5 @@
 """Splits a stream of buffers into blocks, without copying the buffers that already fit."""
 
-from __future__ import annotations
-
 from dwd.base.limits import BLOCK_BYTES
 from dwd.runtime.files import Buffer
 

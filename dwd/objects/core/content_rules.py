@@ -7,8 +7,6 @@ The control Raft group stores them as a JSON document:
 Commands, errors and metrics use the same rule names. An absent rule allows everything.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from dataclasses import replace

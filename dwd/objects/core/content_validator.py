@@ -5,8 +5,6 @@ detected from the first bytes. If the rules have a JSON schema, the object is ch
 arrived.
 """
 
-from __future__ import annotations
-
 import zlib
 
 from dwd.base.errors import InvalidArgument

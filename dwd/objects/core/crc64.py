@@ -6,8 +6,6 @@ startup.
 Source: NVM Command Set Specification 1.0, section 5.2.1.3.4; check value of "123456789" is 0xAE8B14860A799888.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from dwd.runtime.files import Buffer

@@ -4,8 +4,6 @@ The record is the field `"edits":[[time, user, key, name, before], ...]`, oldest
 it, so no client sees it and no copy inherits it. Earlier releases ignore it.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping
 from itertools import starmap

@@ -1,7 +1,5 @@
 """Encodes the PutBucketEncryption options, other than the default encryption, as JSON stored with the bucket."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import asdict
 

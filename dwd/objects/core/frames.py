@@ -14,8 +14,6 @@ length.
 Source: RFC 8878; "Zstandard Seekable Format" 0.1.0 (zstd contrib/seekable_format).
 """
 
-from __future__ import annotations
-
 import struct
 
 import zstandard

@@ -3,8 +3,6 @@
 Source: AWS "Checking object integrity in Amazon S3". Digests are big-endian.
 """
 
-from __future__ import annotations
-
 import hashlib
 import zlib
 from collections.abc import Callable

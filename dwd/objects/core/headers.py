@@ -16,8 +16,6 @@ A multipart upload also stores the user who started it, if that is not the owner
 but does not use it.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import lru_cache
 

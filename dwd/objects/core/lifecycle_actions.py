@@ -7,8 +7,6 @@ Source: AWS, "How Amazon S3 handles conflicts in lifecycle configurations", "Sup
 "Lifecycle configuration elements" (when a day counts as over).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from enum import IntEnum
 

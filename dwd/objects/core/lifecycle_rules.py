@@ -7,8 +7,6 @@ The control Raft group stores them as a JSON document that omits default values:
 Source: AWS, "Lifecycle configuration elements".
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping
 from dataclasses import MISSING, fields, is_dataclass

@@ -3,8 +3,6 @@
 Source: AWS "Bucket naming rules", "Naming Amazon S3 objects".
 """
 
-from __future__ import annotations
-
 import re
 
 from dwd.base.errors import InvalidArgument

@@ -10,8 +10,6 @@ The first form only allows versions to be locked. The others also give a default
 get that retention unless their request specifies its own.
 """
 
-from __future__ import annotations
-
 from dwd.base.errors import Corrupt
 from dwd.base.frozen import frozen
 from dwd.base.numbers import parse_number

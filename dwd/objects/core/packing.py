@@ -9,8 +9,6 @@ records to pages of the stored fragments.
 Invariant: even if the block's metadata is damaged, a read returns the bytes that were written or raises Corrupt.
 """
 
-from __future__ import annotations
-
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from dwd.base.errors import Corrupt, InvariantViolation, VersionRefused

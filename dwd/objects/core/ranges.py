@@ -3,8 +3,6 @@
 Source: RFC 9110 section 14.1.2.
 """
 
-from __future__ import annotations
-
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import fast_dataclass, frozen
 

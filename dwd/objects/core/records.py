@@ -14,8 +14,6 @@ Source: NIST SP 800-38D, 8.2.1 (deterministic nonces). The AAD follows STREAM (H
 2015). For 5 TiB under one key, the birthday bound of the AES counter blocks stays at about 2^-51.
 """
 
-from __future__ import annotations
-
 import struct
 
 from cryptography.exceptions import InvalidTag

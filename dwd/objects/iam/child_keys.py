@@ -7,8 +7,6 @@ Invariant: a child key works only while its parent exists, is enabled and has th
 from the server's variables takes the children along.
 """
 
-from __future__ import annotations
-
 from dwd.meta.core.control.iam.details import PARENT
 from dwd.meta.core.control.iam.entities import GENERATION, Entity
 from dwd.meta.core.control.rows import Standing

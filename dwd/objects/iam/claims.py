@@ -4,8 +4,6 @@ Source: OpenID Connect Core 1.0, section 5.1. Microsoft Entra ID sends the claim
 `email_verified`.
 """
 
-from __future__ import annotations
-
 import json
 
 from dwd.objects.access.context import UNVERIFIED_EMAIL, VALUE_CHARS_MAX

@@ -1,7 +1,5 @@
 """The port through which STS and the console sign in the people of an LDAP directory."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Protocol
 

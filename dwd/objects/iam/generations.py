@@ -8,8 +8,6 @@ A join that merges two users gives the result an attribute `generation:VALUE` fo
 both, unless they could be a predecessor's. Release 1.5 ignores these.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import replace
 from hashlib import sha256

@@ -1,7 +1,5 @@
 """Implements the STS API: checks whether a caller may get temporary credentials (a session), and issues them."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

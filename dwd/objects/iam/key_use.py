@@ -1,7 +1,5 @@
 """Records when each access key was last used in this region, to within an hour."""
 
-from __future__ import annotations
-
 import zlib
 from collections import defaultdict
 from functools import partial

@@ -4,8 +4,6 @@ A directory can give a leaver's login to somebody else. The variable is withheld
 the login on, because folders with that name still hold the leaver's files. Logins are compared without regard to case.
 """
 
-from __future__ import annotations
-
 from hashlib import sha256
 
 from dwd.base.clock import Clock

@@ -5,8 +5,6 @@ A URL that appears in a token is never fetched.
 Source: OpenID Connect Core 1.0, section 3.1.3.7; Discovery 1.0, section 4; RFC 8725.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import math

@@ -10,8 +10,6 @@ stays beside other policies. Two attributes of the user store this, in a form th
 Invariant: only an operator's attachment clears `no-new-buckets`, so detaching a policy never brings this one back.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator
 

@@ -4,8 +4,6 @@ Invariant: if one of the caller's policies or groups is missing or unreadable, a
 That policy or group might have contained a Deny statement.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Keeps a finding about the conditions of each stored policy, and parses only the policies that change."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress

@@ -3,8 +3,6 @@
 Sessions are not stored. One replicated record lists the recent revocations.
 """
 
-from __future__ import annotations
-
 import hashlib
 
 from dwd.base.clock import Clock

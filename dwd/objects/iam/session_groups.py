@@ -5,8 +5,6 @@ Invariant: shortening never grants more access. The groups are chosen so that ea
 later tests `jwt:groups` with any other condition, the request is denied (`Condition.is_satisfied`).
 """
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

@@ -7,8 +7,6 @@ Like any access key, it is therefore shared between regions, backed up, and cove
 encrypted with its own key, which HKDF derives from the sealing key, the salt and the session's access key id.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import os

@@ -4,8 +4,6 @@ Invariant: only an empty store gets or loses the marker. Either change would giv
 so open access. Restores, joins of regions and rollbacks check this.
 """
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Reads new and stored policies: named and inline IAM policies, policies of access keys, and bucket policies."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Iterator
 

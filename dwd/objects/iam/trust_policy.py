@@ -3,8 +3,6 @@
 Invariant: a policy that cannot be translated exactly is refused.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Mapping

@@ -4,8 +4,6 @@ Each action is sent as a command to the metadata shard (a Raft group) that store
 changed since the scan, so the shard checks each version again when it applies the command.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import field, replace

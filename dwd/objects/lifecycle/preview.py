@@ -3,8 +3,6 @@
 A pass is one complete lifecycle scan of a bucket in one metadata shard.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from dwd.base.clock import Clock

@@ -4,8 +4,6 @@ It also retries storage class changes that skipped some blocks because a backup 
 (`dwd.meta.core.shard.deferred_moves`).
 """
 
-from __future__ import annotations
-
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict
 from dwd.base.ids import GroupId, LogIndex

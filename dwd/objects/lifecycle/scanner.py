@@ -1,7 +1,5 @@
 """Scans one page of a bucket in one shard for lifecycle actions that are due."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.base.frozen import fast_dataclass, frozen

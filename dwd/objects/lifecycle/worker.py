@@ -8,8 +8,6 @@ The worker goes through all buckets once a day, and when the shards that it lead
 the buckets that change. It keeps only unfinished scans in memory.
 """
 
-from __future__ import annotations
-
 import math
 from collections import OrderedDict
 from collections.abc import Sequence

@@ -5,8 +5,6 @@ size, the node stores a report of its free space in the control Raft group. Shar
 the size limits of their outboxes.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

@@ -6,8 +6,6 @@ supplies the changes made before a shard got its outbox. Feed events are less co
 state of a key, and nothing about the request.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 

@@ -6,8 +6,6 @@ Hazard: a feed keeps only the latest state of a key or version, so a state that 
 skipped.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -5,8 +5,6 @@ Normally, the request that changes the rules also sends them to the shards. This
 upgrade, a restore, or a request that failed halfway.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack

@@ -3,8 +3,6 @@
 An outbox holds a shard's undelivered bucket notifications, in one queue for each bucket and webhook.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 import structlog

@@ -7,8 +7,6 @@ message may be delivered twice. Apart from such duplicates, the events of a key 
 leader changes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from http import HTTPStatus

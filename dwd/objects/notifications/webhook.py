@@ -3,8 +3,6 @@
 If the webhook has a secret, each request is signed with an HMAC.
 """
 
-from __future__ import annotations
-
 import hmac
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

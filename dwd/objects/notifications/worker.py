@@ -3,8 +3,6 @@
 A slow or failing webhook does not delay the others.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 

@@ -1,7 +1,5 @@
 """Implements `RemoteBucket`, the client for a bucket on another S3 server, over HTTP."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import re

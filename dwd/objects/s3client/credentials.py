@@ -1,7 +1,5 @@
 """Provides the credentials with which this node signs its requests to other S3 servers."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

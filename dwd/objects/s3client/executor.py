@@ -4,8 +4,6 @@ If an error shows that the bucket is in another region or that the credentials h
 and sent again. A streaming body cannot be replayed: it is sent once, and the caller retries.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from copy import copy

@@ -5,8 +5,6 @@ In a versioned bucket, a plain deletion only adds a delete marker, and frees no 
 Source: AWS GetBucketVersioning, GetBucketLifecycleConfiguration and DeleteObjects; Backblaze "S3 Delete Object".
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
 

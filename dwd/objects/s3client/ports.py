@@ -4,8 +4,6 @@
 it on this cluster's object API. With an in-memory object API, `OwnBucket` also serves as the test fake.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Mapping, Sequence
 from dataclasses import field
 from typing import Protocol, runtime_checkable

@@ -4,8 +4,6 @@ A real test is needed, because servers differ. Garage accepts conditional header
 a quoted ETag. Each bucket is tested separately, because Ceph 16 ignores conditional headers only in versioned buckets.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 import zlib

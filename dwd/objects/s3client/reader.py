@@ -1,7 +1,5 @@
 """Streams a download, verifies it against the server's digest, and resumes it after a broken connection."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import AsyncGenerator, Awaitable, Callable

@@ -5,8 +5,6 @@ may come long after the last write, although data is still flowing. The timer th
 that the server has acknowledged over TCP.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import AsyncIterator

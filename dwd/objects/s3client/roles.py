@@ -6,8 +6,6 @@ Invariant: an instance's metadata service is asked only for a remote that uses t
 names that service. Unlike in botocore's default chain, a profile never falls back to it.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from botocore.config import Config

@@ -4,8 +4,6 @@ Hazard: by default, aiohttp decompresses a body with Content-Encoding: gzip, fol
 request, and normalizes URL paths. This module turns off all three.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl

@@ -3,8 +3,6 @@
 If the body itself raises an error, that error is kept, so that it is not mistaken for a connection failure.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import AsyncGenerator, AsyncIterator

@@ -1,7 +1,5 @@
 """Lists and reads the object versions in a bucket on another S3 server."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncGenerator, Sequence
 

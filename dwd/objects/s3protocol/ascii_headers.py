@@ -6,8 +6,6 @@ are therefore percent-encoded instead.
 Source: RFC 6266 (Content-Disposition); RFC 8187 (`filename*`).
 """
 
-from __future__ import annotations
-
 import re
 from functools import partial
 from urllib.parse import quote

@@ -3,8 +3,6 @@
 Source: AWS "Checking object integrity in Amazon S3". CRCs are big-endian before base64.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 

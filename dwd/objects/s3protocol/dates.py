@@ -3,8 +3,6 @@
 Source: RFC 9110 section 5.6.7 (HTTP dates), ISO 8601, AWS SigV4 (basic format).
 """
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from email.utils import parsedate_to_datetime
 from functools import lru_cache

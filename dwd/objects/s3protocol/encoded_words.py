@@ -6,8 +6,6 @@ concatenating the words restores the text.
 Source: RFC 2047 section 2; AWS "User-defined object metadata" (values are encoded "before returning").
 """
 
-from __future__ import annotations
-
 import binascii
 import re
 from email.base64mime import header_encode

@@ -1,7 +1,5 @@
 """Implements S3's percent-encoding for paths, queries and signatures."""
 
-from __future__ import annotations
-
 import re
 from urllib.parse import quote, unquote
 

@@ -4,8 +4,6 @@ Invariants: nothing here ever puts a secret, a signing key or a signature into a
 Source: AWS "Signature Version 4 signing process"; for S3 the path is encoded once and never normalized.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 from collections.abc import Iterable

@@ -10,8 +10,6 @@ cannot contain "<", so this module bounds its size by limiting the distance betw
 Source: XML 1.0, section 4.3.3 (encodings); XML Schema part 2 (white space, booleans, integers).
 """
 
-from __future__ import annotations
-
 import re
 from collections import deque
 from collections.abc import Sequence

@@ -8,8 +8,6 @@ AWS, dwd sends such a reference anyway, so the document is not valid XML 1.0. A 
 encoding-type=url.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 

@@ -10,8 +10,6 @@ No write can start to use it later, because shards refuse to record a new block 
 Each node keeps its own scan position. A node that loses the leadership continues from there when it leads again.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Sequence

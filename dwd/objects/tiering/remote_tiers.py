@@ -8,8 +8,6 @@ block's dwd bucket and the block id. A block gets a new id each time it is store
 A block's metadata refers to its tier by a name, which this module calls the scheme.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import AsyncIterator, Iterator, Sequence

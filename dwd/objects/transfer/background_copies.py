@@ -10,8 +10,6 @@ Invariants:
 * A moved object is deleted under its old key only after its copy has ended. The target would otherwise lack both.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Estimates the requests and bytes that a remote bills for an import or a mirror."""
 
-from __future__ import annotations
-
 from dwd.base.bills import DAYS_A_MONTH, WEEKS_A_MONTH, count_listings, format_bill
 from dwd.base.units import DAY_SECONDS, MIB
 from dwd.objects.transfer.bucket_pair import BucketPair

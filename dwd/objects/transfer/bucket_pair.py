@@ -3,8 +3,6 @@
 One bucket is in this cluster. The other is on a remote, which is a registered S3 server.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncGenerator, Mapping, Sequence
 from contextlib import aclosing

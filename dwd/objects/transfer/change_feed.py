@@ -7,8 +7,6 @@ Hazard: a merged shard can drop an old deletion without meta.feed_truncated. So 
 gone, and its positions are older than TRUSTED_MS.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Protocol
 

@@ -5,8 +5,6 @@ shows such a write only if it is an MD5 of the contents, which it is not with SS
 fingerprint. The copy's ETag or checksum usually matches it. If neither does, only the contents can decide.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Awaitable, Callable
 from contextlib import aclosing

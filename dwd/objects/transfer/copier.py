@@ -18,8 +18,6 @@ Invariants:
 * Open multipart uploads are recorded in `uploads`, so that a node that takes over the job can resume or abort them.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import aclosing, asynccontextmanager
 from dataclasses import replace

@@ -4,8 +4,6 @@ It uses the same copying code as an import from another S3 server. A location is
 key is the source key, with the source prefix replaced by the target prefix.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from dwd.base.errors import InvalidArgument, NotFound

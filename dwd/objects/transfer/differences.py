@@ -4,8 +4,6 @@ The list is computed page by page from what both sides hold now. So it is comple
 cluster stores nothing for it. A comparison reads the source first, and then the target if its extra objects matter.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace

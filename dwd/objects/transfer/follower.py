@@ -9,8 +9,6 @@ Invariants:
 * Neither of those passes a large object that is still being copied (`background_copies`).
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import replace

@@ -4,8 +4,6 @@ An ordinary import would also bring back the mirror's own copies of objects that
 also compare the clocks of two servers to find the newer object.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

@@ -6,8 +6,6 @@ each key is a directory with a file xl.meta. The patterns match only below liste
     answer:  1 | key (32) | a ZIP archive, encrypted with AES-GCM and a nonce of zeros
 """
 
-from __future__ import annotations
-
 import asyncio
 import io
 import re

@@ -1,7 +1,5 @@
 """Groups a version listing by key, even if one key's versions span several pages."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Collection, Sequence
 from contextlib import aclosing
 from typing import Protocol

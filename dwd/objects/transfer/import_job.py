@@ -20,8 +20,6 @@ The job's options include:
 With `delete` or `in_use`, the job succeeds only if its last sweep finds no change in the source.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import aclosing
 from typing import Protocol

@@ -1,7 +1,5 @@
 """Finds, for a page of objects from one bucket, the objects with the same keys in another bucket."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import aclosing
 from itertools import pairwise

@@ -5,8 +5,6 @@ Meanwhile, the job's status shows the error, and the mirror's lag grows. It paus
 another job (`target_guard`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial

@@ -4,8 +4,6 @@ Invariant: a mirror deletes nothing under the prefix of another mirror, unless t
 both delete for the same source. Of two mirrors that cannot share a target, the later one stops.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from dwd.base.frozen import frozen

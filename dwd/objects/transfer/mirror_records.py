@@ -1,7 +1,5 @@
 """Stores what a mirror must remember beyond its job's cursor, whose format release 1.5 must still be able to read."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Callable, Mapping

@@ -9,8 +9,6 @@ Invariants:
   usually a mistake.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace

@@ -3,8 +3,6 @@
 The jobs and their status come from this node's copy of the cluster-wide metadata.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import field
 from enum import StrEnum

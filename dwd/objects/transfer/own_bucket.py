@@ -3,8 +3,6 @@
 The same code can therefore copy objects into the cluster and out of it.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Lists and writes the versions of a local bucket that is the target of an import."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Mapping, Sequence
 from dataclasses import replace
 

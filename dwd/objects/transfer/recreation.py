@@ -4,8 +4,6 @@ S3 gives a bucket no ID. Its creation date proves little alone: many keys may no
 bucket's policy changes. So the evidence is that the objects of earlier times are gone.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from contextlib import aclosing
 

@@ -5,8 +5,6 @@ with the time at which the remote's configuration last changed, followed by the 
 again, that time no longer matches, and the features are detected anew.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 from dwd.base.clock import Clock

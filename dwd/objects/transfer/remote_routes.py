@@ -4,8 +4,6 @@ A name that does not resolve may be behind the proxy, or DNS may be down. So the
 its endpoint. It is a cluster setting whose value is that endpoint. A remote without the setting ignores the variables.
 """
 
-from __future__ import annotations
-
 import structlog
 
 from dwd.meta.client import MetaClient

@@ -3,8 +3,6 @@
 The clients sign requests with the remote's current credentials.
 """
 
-from __future__ import annotations
-
 import asyncio
 from weakref import WeakValueDictionary
 

@@ -4,8 +4,6 @@ Nothing else in this cluster may write or delete there. A reservation names only
 so a repository at the top of a bucket can share that bucket with a tier in a folder of another name.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Awaitable, Callable

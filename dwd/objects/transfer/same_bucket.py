@@ -4,8 +4,6 @@ An address that is down, or that refuses the test, proves nothing. Neither does 
 not know, unless the server is known to share its uploads between its gateways, as dwd does.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import Awaitable, Callable

@@ -3,8 +3,6 @@
 A small bucket is counted while the job is planned. A large one is counted in the first step of an import or copy job.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from contextlib import aclosing

@@ -7,8 +7,6 @@ Listings resume from the last finished key, never from an S3 continuation token.
 because a page may take hours to copy, and another node may take over the job.
 """
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 from collections.abc import Awaitable, Callable, Sequence

@@ -10,8 +10,6 @@ Addresses do not identify a server: it can have several, and a remote can lead b
 same name is recognized by the objects in it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence

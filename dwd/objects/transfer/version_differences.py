@@ -1,7 +1,5 @@
 """Lists the versions that differ between the source and the target of an import or mirror of versions."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.base.errors import DwError

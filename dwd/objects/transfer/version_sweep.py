@@ -9,8 +9,6 @@ Invariants:
 * A local lock may be extended, but never shortened or lifted. A weaker lock in the source is reported as a failure.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import nullcontext, suppress
 from dataclasses import replace

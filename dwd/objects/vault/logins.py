@@ -14,8 +14,6 @@ logs in by itself, so that encrypted objects stay readable. With a wrong secret 
 Source: Vault's manual, "User lockout".
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections import defaultdict

@@ -3,8 +3,6 @@
 The tests let the node report an unavailable key before clients notice it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Selects the committed log entries to apply to the state machine, and frees their memory once they are applied."""
 
-from __future__ import annotations
-
 from dwd.base.errors import InvariantViolation
 from dwd.base.ids import LogIndex
 from dwd.raft.core.state import State

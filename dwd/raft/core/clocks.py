@@ -8,8 +8,6 @@ therefore counts as wrong.
 Source: Mills, NTP (RFC 5905, 8: offset and delay of a round trip; 11.2.1: a majority of clocks).
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from dwd.base.frozen import frozen

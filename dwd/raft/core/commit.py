@@ -7,8 +7,6 @@ keep up (`mirror.py`).
 Source: Ongaro & Ousterhout 2014, 5.3, 5.4.2 and figure 8; thesis 10.2.1.
 """
 
-from __future__ import annotations
-
 from dwd.raft.core import configure, mirror, read, thrift, transfer
 from dwd.raft.core.log_view import total_bytes
 from dwd.raft.core.quorum import compute_quorum_index

@@ -8,8 +8,6 @@ The payload holds the whole configuration instead of a change, so a learner with
 Version 2 is written only for joint configurations and witnesses, which version 1 cannot express.
 """
 
-from __future__ import annotations
-
 import struct
 
 from dwd.base.errors import Corrupt

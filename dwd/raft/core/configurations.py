@@ -4,8 +4,6 @@ Source: Ongaro's thesis 4.1. A server uses the latest configuration in its log. 
 reverts to the previous configuration.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from dwd.base.errors import InvariantViolation

@@ -15,8 +15,6 @@ Source: Ongaro & Ousterhout 2014, section 6 and figure 11. Ongaro's thesis 4.1-4
 own term. That rule is from D. Ongaro, "bug in single-server membership changes", raft-dev mailing list, 2015-07-10.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 from typing import assert_never

@@ -1,7 +1,5 @@
 """Builds the status report (`NodeStatus`) of a Raft replica from its internal state."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from dwd.base.ids import LogIndex

@@ -3,8 +3,6 @@
 The Raft algorithm (the core) does no I/O itself. It returns `Effects` to the host, which runs all replicas of a node.
 """
 
-from __future__ import annotations
-
 from dwd.base.errors import DwError
 from dwd.base.frozen import fast_dataclass, frozen
 from dwd.base.ids import LogIndex, ReplicaId, Term

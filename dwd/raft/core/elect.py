@@ -4,8 +4,6 @@ Source: Ongaro & Ousterhout 2014, 5.2 and figure 2; thesis 9.6 (pre-vote), 6.2 (
 Priority affects only when candidates start; safety never depends on it.
 """
 
-from __future__ import annotations
-
 from dwd.base.errors import InvariantViolation
 from dwd.base.ids import LogIndex, ReplicaId, Stamp, Term
 from dwd.raft.core import mirror, read, relay, thrift, unverified_tail

@@ -1,7 +1,5 @@
 """Collects a Raft replica's pending I/O into an `Effects` object, and handles reports that writes are durable."""
 
-from __future__ import annotations
-
 from dwd.base.errors import InvariantViolation
 from dwd.base.ids import LogIndex, Term
 from dwd.raft.core.apply import has_entries_to_apply, take_entries_to_apply

@@ -5,8 +5,6 @@ failures. An entry that f + 1 voters other than witnesses have stored then survi
 not keep it.
 """
 
-from __future__ import annotations
-
 from dwd.base.ids import LogIndex
 from dwd.raft.core.quorum import Half, majority
 from dwd.raft.core.state import State

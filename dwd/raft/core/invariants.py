@@ -4,8 +4,6 @@ Three Raft properties are checked elsewhere, in the code that could violate them
 one leader per term. See `receive_append`, `State.truncate_after`, `LogView.append` and `step`.
 """
 
-from __future__ import annotations
-
 from dwd.base.errors import InvariantViolation
 from dwd.raft.core.state import State
 from dwd.raft.core.types import MemberRole

@@ -21,8 +21,6 @@ leader's. The same holds if the leader's monotonic clock stops (a paused or migr
 laptop). Prefer ReadIndex, which needs no clock.
 """
 
-from __future__ import annotations
-
 from dwd.raft.core.quorum import compute_quorum_index
 from dwd.raft.core.state import State
 

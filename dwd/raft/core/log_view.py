@@ -16,8 +16,6 @@ Invariants:
 Source: Ongaro & Ousterhout 2014, 5.3 (log matching), 5.4.2 end (conflicts skipped a term at a time), 7 (compaction).
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import deque
 from collections.abc import Sequence

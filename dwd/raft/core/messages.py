@@ -3,8 +3,6 @@
 Source: Ongaro & Ousterhout 2014, figure 2 (votes, appends); thesis 9.6 (pre-vote), 6.4 (ReadIndex), 3.10 (transfer).
 """
 
-from __future__ import annotations
-
 from dwd.base.frozen import fast_dataclass, frozen
 from dwd.base.ids import LogIndex, ReplicaId, Term
 from dwd.raft.core.types import NO_REPLICA, ZERO_INDEX, Entry, ReadId, SnapshotMeta

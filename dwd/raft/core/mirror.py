@@ -7,8 +7,6 @@ It waits again once the mirror has caught up.
 Invariant: this module only delays commits. Any slow disk may do the same, so Raft stays safe.
 """
 
-from __future__ import annotations
-
 from dwd.base.ids import LogIndex
 from dwd.raft.core.progress import Progress
 from dwd.raft.core.state import State

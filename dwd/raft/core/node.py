@@ -5,8 +5,6 @@ I/O. Instead, the I/O is returned to the caller. After any call, call `take_effe
 and process each result as `Effects` describes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 
 from dwd.base.clock import Clock, Rng

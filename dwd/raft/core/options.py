@@ -1,7 +1,5 @@
 """A replica's timing options and limits."""
 
-from __future__ import annotations
-
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.units import MIB

@@ -8,8 +8,6 @@ a sent vote, the replica could vote twice in one term. Entries need no second wr
 again (`unverified_tail`).
 """
 
-from __future__ import annotations
-
 from collections import deque
 from dataclasses import dataclass, field
 

@@ -4,8 +4,6 @@ An authenticated peer can still have faulty memory or a buggy release. Its messa
 overflow the term, or trip this replica's invariants.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from enum import StrEnum
 from typing import Any

@@ -5,8 +5,6 @@ up to the configured limits. In SNAPSHOT, none is sent.
 Source: Ongaro & Ousterhout 2014, figure 2 (nextIndex, matchIndex); thesis 10.2.1 (pipelining).
 """
 
-from __future__ import annotations
-
 from collections import deque
 
 from dwd.base.ids import LogIndex

@@ -1,7 +1,5 @@
 """Appends commands to the leader's log. Source: Ongaro & Ousterhout 2014, 5.3."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from dwd.base.errors import Busy, DwError

@@ -13,8 +13,6 @@ Hazard: check-quorum, read timeouts and a follower's lease promise are measured 
 quiescent. Their old values are invalid when the group wakes, and the host must call `resume_ticks` first.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from dwd.base.ids import LogIndex, ReplicaId, Term

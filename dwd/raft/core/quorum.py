@@ -7,8 +7,6 @@ Source: Ongaro & Ousterhout 2014, 5.3 and figure 2 ("a majority of matchIndex[i]
 thesis 4.3.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 from dwd.base.ids import LogIndex, ReplicaId

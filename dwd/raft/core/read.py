@@ -19,8 +19,6 @@ reads.
 Source: Ongaro's thesis, 6.4.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from dwd.base.errors import Busy, DwError, Unavailable

@@ -6,8 +6,6 @@ If the logs conflict, the reply names the last earlier position where they could
 Source: Ongaro & Ousterhout 2014, figure 2 (AppendEntries), 5.3.
 """
 
-from __future__ import annotations
-
 from dwd.base.errors import InvariantViolation
 from dwd.base.ids import LogIndex
 from dwd.raft.core import unverified_tail

@@ -1,7 +1,5 @@
 """Handles an AppendReply. Source: Ongaro & Ousterhout 2014, figure 2 (Rules for leaders), 5.3."""
 
-from __future__ import annotations
-
 from dwd.base.errors import InvariantViolation
 from dwd.raft.core import mirror, transfer, vote_handover, witness
 from dwd.raft.core.commit import advance_commit

@@ -6,8 +6,6 @@ leader look dead.
 Source: Ongaro & Ousterhout 2014, 5.2; thesis 6.4.
 """
 
-from __future__ import annotations
-
 from dwd.raft.core import lease, relay, unverified_tail
 from dwd.raft.core.messages import Heartbeat, HeartbeatReply
 from dwd.raft.core.state import State

@@ -3,8 +3,6 @@
 Source: Ongaro's thesis, 6.2 (check-quorum) and 6.4 (heartbeat rounds for ReadIndex).
 """
 
-from __future__ import annotations
-
 from dwd.base.ids import ReplicaId
 from dwd.raft.core import vote_handover
 from dwd.raft.core.messages import HeartbeatReply

@@ -3,8 +3,6 @@
 Source: Ongaro's thesis, 3.10.
 """
 
-from __future__ import annotations
-
 from dwd.raft.core.elect import may_campaign, start_election
 from dwd.raft.core.messages import TimeoutNow
 from dwd.raft.core.state import State

@@ -5,8 +5,6 @@ If the reply has a later term, the `step` module has already adopted that term w
 Source: Ongaro & Ousterhout 2014, 5.2.
 """
 
-from __future__ import annotations
-
 from dwd.raft.core.elect import count_votes
 from dwd.raft.core.messages import VoteReply
 from dwd.raft.core.state import State

@@ -7,8 +7,6 @@ may be outdated (thesis 4.1).
 Source: Ongaro & Ousterhout 2014, figure 2 (RequestVote), 5.4.1; thesis 9.6 (pre-vote).
 """
 
-from __future__ import annotations
-
 from dwd.base.ids import Term
 from dwd.raft.core import witness
 from dwd.raft.core.elect import become_follower, reset_election_timer

@@ -13,8 +13,6 @@ Invariants:
 * Relay reports never commit entries or confirm reads. Voters replicate directly from the leader, and ignore relays.
 """
 
-from __future__ import annotations
-
 from dwd.base.ids import LogIndex, ReplicaId
 from dwd.raft.core.messages import Report
 from dwd.raft.core.progress import Progress

@@ -7,8 +7,6 @@ Source: Ongaro & Ousterhout 2014, 5.3; thesis 10.2.1 (Appends are pipelined, and
 write).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from dwd.base.ids import LogIndex, ReplicaId, Term

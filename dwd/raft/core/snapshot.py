@@ -6,8 +6,6 @@ installs it in order with its log writes (`Effects`).
 Source: Ongaro & Ousterhout 2014, section 7 and figure 13 (InstallSnapshot).
 """
 
-from __future__ import annotations
-
 from dwd.base.errors import InvariantViolation
 from dwd.base.ids import LogIndex, ReplicaId
 from dwd.raft.core import apply, unverified_tail

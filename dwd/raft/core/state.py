@@ -4,8 +4,6 @@ The Raft rules are functions that operate on `State`, with one module per messag
 only keep its fields consistent.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from enum import Enum, auto

@@ -1,7 +1,5 @@
 """Defines the status that a Raft replica reports to operators, and to the code that changes group membership."""
 
-from __future__ import annotations
-
 from enum import Enum
 
 from dwd.base.frozen import frozen

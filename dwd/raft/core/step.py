@@ -6,8 +6,6 @@ are dropped, so that a removed replica with a later term cannot depose the leade
 Source: Ongaro & Ousterhout 2014, 5.1 and figure 2 (Rules for servers); Ongaro's thesis 4.2.3.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -5,8 +5,6 @@ shuts down, has a slow disk, is no longer a voter, or leads only temporarily (`w
 voter of higher priority.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from dwd.raft.core.progress import Progress

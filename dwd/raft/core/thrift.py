@@ -13,8 +13,6 @@ Source: the "thrifty" mode of Moraru, Andersen and Kaminsky, "There Is More Cons
 2013.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from dwd.base.ids import ReplicaId

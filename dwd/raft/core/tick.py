@@ -3,8 +3,6 @@
 Source: Ongaro & Ousterhout 2014, 5.2; thesis 6.2 (a leader without a majority steps down).
 """
 
-from __future__ import annotations
-
 from dwd.raft.core import mirror, read, relay, thrift, transfer, witness
 from dwd.raft.core.commit import advance_commit
 from dwd.raft.core.elect import become_follower, campaign, forget_leader, may_campaign

@@ -10,8 +10,6 @@ the leader's read lease seems valid. A leader that has sent TimeoutNow therefore
 (`lease.py`).
 """
 
-from __future__ import annotations
-
 from dwd.base.errors import Conflict, NotFound, SafetyRefused
 from dwd.base.ids import ReplicaId
 from dwd.raft.core import elect, thrift

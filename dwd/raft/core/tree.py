@@ -10,8 +10,6 @@ Invariant: a learner forwards only to higher IDs, so replicas with different con
 messages about a dead leader or learner therefore cannot circulate forever.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 

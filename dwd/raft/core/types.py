@@ -5,8 +5,6 @@ The host, mentioned below, is the component that runs a node's replicas and perf
 Source: Ongaro & Ousterhout 2014, figure 2; Ongaro's thesis, chapter 4 (configurations are log entries).
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
 from typing import NewType
 

@@ -29,8 +29,6 @@ new, verified log (`dwd.raft.quorum_loss.sole_voter`).
 Hazard: the host must remember the unverified tail across restarts, until it sees `Effects.tail_confirmed`.
 """
 
-from __future__ import annotations
-
 from dwd.base.ids import LogIndex
 from dwd.raft.core.messages import AppendReply, ReadReply, ReadRequest
 from dwd.raft.core.state import State

@@ -14,8 +14,6 @@ is on its own disk (`State.last_sendable_index`). A crash can then take at most 
 Source: Ongaro's thesis, 3.10, 4.2.2 and 4.3.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.base.errors import Conflict, SafetyRefused

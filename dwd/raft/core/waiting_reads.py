@@ -1,7 +1,5 @@
 """Holds pending reads. A leader's reads wait for a heartbeat round, and a follower's for the leader's reply."""
 
-from __future__ import annotations
-
 from collections import deque
 from dataclasses import dataclass, field
 

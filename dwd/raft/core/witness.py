@@ -20,8 +20,6 @@ Source: J.-F. Paris, "Voting with Witnesses", ICDCS 1986; B. Liskov and others, 
 SOSP 1991 (witnesses keep a log while a copy is down).
 """
 
-from __future__ import annotations
-
 from dwd.base.ids import ReplicaId
 from dwd.raft.core import transfer
 from dwd.raft.core.state import State

@@ -10,8 +10,6 @@ the state machine expects to be costly are not delayed, because the next read wo
 Invariant: entries are applied once each, in order. Results are reported in that order on the event loop.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable, Sequence

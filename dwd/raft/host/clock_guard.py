@@ -15,8 +15,6 @@ Hazard: a monotonic clock that stops during system sleep looks like a wall clock
 correct this.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 import structlog

@@ -5,8 +5,6 @@ use the same ones. Polling is faster while no quorum of clocks is known. This le
 clock before it can win an election.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Protocol

@@ -12,8 +12,6 @@ status reports this until the follower has caught up. Writes are not slowed to m
 quorum, and the shared log also grows by the writes of groups that other nodes lead.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import structlog

@@ -3,8 +3,6 @@
 It also defines the rate-limited log of rejected messages, which is one of those services.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine
 from typing import Any, Protocol
 

@@ -10,8 +10,6 @@ Invariants:
   IDLE_SECONDS, so a receiver that is busy with its own disk renews it by asking for the header.
 """
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from collections.abc import AsyncGenerator, Callable, Sequence

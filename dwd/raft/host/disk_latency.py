@@ -6,8 +6,6 @@ slow in `LOOKS_TO_SLOW` consecutive checks. Some peer must also be twice as fast
 leader. A disk is healthy again only after `LOOKS_TO_SOUND` good checks, so that leadership does not flap.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from statistics import median
 

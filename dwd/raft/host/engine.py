@@ -10,8 +10,6 @@ less frequent heartbeat exchanges, called pulses (`dwd.raft.host.quiet`).
 Invariant: an error in one group stops only that group on this node. Only failed storage stops the node.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable, Coroutine, Sequence

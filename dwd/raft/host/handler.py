@@ -1,7 +1,5 @@
 """Handles the Raft messages, snapshot requests and replica requests that arrive from other nodes."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
 from dataclasses import replace

@@ -9,8 +9,6 @@ heartbeat. The request is therefore retried for PATIENCE_TICKS before it is refu
 Source: Ongaro's thesis, 3.10.
 """
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass
 

@@ -27,8 +27,6 @@ Source: CockroachDB, "quiescent ranges" (pkg/kv/kvserver/replica_raft_quiesce.go
 "Hibernate Region" (RFC 2019-05, components/raftstore: the leader asks, PreVote of a waking peer wakes the rest).
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 Call all methods on the event loop. Deadlines are absolute `clock.monotonic()` times, accurate to one timer tick.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial

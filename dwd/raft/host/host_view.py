@@ -1,7 +1,5 @@
 """Reports the status of this node and of its Raft groups, from memory and without I/O."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack

@@ -7,8 +7,6 @@ There are two kinds of install:
   unchanged, and only moves the state machine to a position within that log.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Tracks which node leads a Raft group, and notifies subscribers when the leader or the term changes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from dwd.base.frozen import frozen

@@ -1,7 +1,5 @@
 """Manages the life cycle of a node's Raft replicas: reopens them at startup, and creates and deletes them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from functools import partial

@@ -3,8 +3,6 @@
 Once a write is durable, the messages that waited for it are sent. Reads fetch old entries for lagging peers.
 """
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 

@@ -4,8 +4,6 @@ An open database costs file handles and a few hundred KiB of page cache, so the 
 Each state machine closes its files on its own work queue, and reopens them at its next use.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from typing import Protocol
 

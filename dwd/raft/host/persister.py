@@ -12,8 +12,6 @@ new work.
 Invariant: `done` callbacks run in queue order, each after everything queued before it is durable.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable

@@ -14,8 +14,6 @@ Invariants:
   the leadership.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Iterable, Sequence

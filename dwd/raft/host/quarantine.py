@@ -10,8 +10,6 @@ install.
 This module does not detect corruption. Other modules do, and call `Host.quarantine`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

@@ -22,8 +22,6 @@ Invariants:
   been a pause of the local process.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from math import inf
 

@@ -7,8 +7,6 @@ anyway.
 Source: Ongaro's thesis, 6.4.
 """
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 from collections.abc import Iterable

@@ -8,8 +8,6 @@ The state machine can be behind the log's first entry only if files were lost or
 the replica must be replaced.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

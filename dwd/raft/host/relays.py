@@ -4,8 +4,6 @@ The learners of a large group forward the log through a tree (`dwd.raft.core.rel
 other directly. The forwarded messages show which nodes are alive.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 

@@ -5,8 +5,6 @@ engine) calls `process_pending`, `receive` and `tick`, and an exception there st
 completes, the callback only notifies the core and wakes the engine.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path

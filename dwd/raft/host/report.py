@@ -1,7 +1,5 @@
 """Builds the status report of a Raft group on this node, from its local replica, its log and its snapshot transfers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from dwd.base.errors import NotFound

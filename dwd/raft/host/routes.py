@@ -3,8 +3,6 @@
 The nodes are learned from the group's configuration and from the senders of incoming messages.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from dwd.base.ids import GroupId, NodeId, ReplicaId

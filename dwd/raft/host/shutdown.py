@@ -10,8 +10,6 @@ a higher priority.
 Source: Ongaro's thesis 3.10.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 

@@ -6,8 +6,6 @@ also waits longer than other nodes before it starts an election.
 To detect a slow disk, nodes send each other their write latencies once a second, in `Pace` messages.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 import structlog

@@ -1,7 +1,5 @@
 """Submits a proposal or a batch to the local leader replica, and records its metrics and spans."""
 
-from __future__ import annotations
-
 import asyncio
 
 from dwd.base.clock import Clock

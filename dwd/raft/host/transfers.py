@@ -14,8 +14,6 @@ step has a time limit that ends the download: after a timeout, it continues wher
 Invariant: the replica gets a file only after every chunk's checksum and the whole file's digest are verified.
 """
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from collections.abc import AsyncIterator, Callable

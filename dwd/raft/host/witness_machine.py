@@ -5,8 +5,6 @@ durable, so it never delays log compaction. Instead, `dwd.raft.core.witness` lim
 entry until enough voters with data have it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path

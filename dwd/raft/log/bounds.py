@@ -6,8 +6,6 @@ bounds. This code runs on the journal's writer thread.
 Invariant: the bounds reflect exactly what has been written to the segments, and never a write that is still queued.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Indexes the disk location of each durable entry, using 12 bytes per entry."""
 
-from __future__ import annotations
-
 from array import array
 from bisect import bisect_right
 from collections.abc import Sequence

@@ -3,8 +3,6 @@
 Every entry stays cached until it is durable. Durable entries are kept only within a byte budget.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 

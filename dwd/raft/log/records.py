@@ -24,8 +24,6 @@ is its byte offset.
 An entry carries its own checksum so that part of a long frame can be read and verified.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator
 from dataclasses import replace

@@ -14,8 +14,6 @@ Hazard: if all records of a group were lost, the replay does not report that gro
 database but no log must therefore assume that the replica has forgotten its vote.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from dataclasses import dataclass, field
 

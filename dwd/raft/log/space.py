@@ -3,8 +3,6 @@
 As free space shrinks, the log uses smaller segment files and a smaller total size.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 

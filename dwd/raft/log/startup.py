@@ -6,8 +6,6 @@ Only then is the batch truncated. A crash between the two steps therefore loses 
 the record and the batch.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import closing
 from dataclasses import field

@@ -7,8 +7,6 @@ Invariants: a read never returns an entry that a later write replaced, even if t
 removed only after durable compactions have freed all its entries, and a newer segment has been durably started.
 """
 
-from __future__ import annotations
-
 import asyncio
 import struct
 from collections.abc import Awaitable, Callable, Mapping, Sequence

@@ -15,8 +15,6 @@ that was fenced by a restore does so by itself (`dwd.node.metadata_copy.late_mir
 Invariant: the epoch never decreases, and is durable before any message carries it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Awaitable, Callable

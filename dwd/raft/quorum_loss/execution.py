@@ -7,8 +7,6 @@ commands. It does so after an interruption, or when a peer's message shows that 
 step is idempotent.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection
 from typing import Protocol

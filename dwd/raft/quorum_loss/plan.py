@@ -14,8 +14,6 @@ Hazard: nodes that are presumed dead but only partitioned may continue as the ol
 reach a survivor and see its newer recovery epoch (`epochs.py`).
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Iterable, Mapping, Sequence

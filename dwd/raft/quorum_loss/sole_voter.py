@@ -12,8 +12,6 @@ and running the procedure again completes the recovery.
 Hazard: this must never run while another majority of the group is alive. `plan.py` says whether one may be.
 """
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Client calls with which a Raft group's leader creates and drops the group's replicas on other nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from dwd.base.ids import GroupId, NodeId, ReplicaId

@@ -1,7 +1,5 @@
 """Reads another node's clock over gRPC."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import grpc

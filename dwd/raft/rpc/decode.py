@@ -3,8 +3,6 @@
 Malformed input raises Corrupt, which ends the gRPC stream that carried it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -7,8 +7,6 @@ matching property, runs with equal keys have equal entries.
 Source: Ongaro & Ousterhout 2014, section 5.3.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable, Iterable
 from typing import Any

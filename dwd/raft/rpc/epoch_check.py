@@ -4,8 +4,6 @@ A replica that needs other votes learns this from its first message, before it c
 vote, so it would serve outdated metadata and acknowledge writes until a peer's message arrives.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from contextlib import suppress
 

@@ -3,8 +3,6 @@
 Callers are authorized by the gRPC server before they reach this service.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Callable, Mapping
 from contextlib import aclosing
 from typing import TYPE_CHECKING, Any

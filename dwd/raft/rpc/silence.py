@@ -3,8 +3,6 @@
 It detects when a peer stops sending. When this node is busy, it asks peers to send fewer and larger frames.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable, Iterable

@@ -4,8 +4,6 @@ Each peer gets two streams, "urgent" for small messages and "appends" for entrie
 behind a large batch of entries, because HTTP/2 interleaves the two streams. Streams open on first use and stay open.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from functools import partial

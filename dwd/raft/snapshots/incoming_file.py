@@ -7,8 +7,6 @@ worker threads one at a time.
 Invariant: `finish` returns only if the file is durable, and has the size and digest that the sender announced.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable, Sequence
 from pathlib import Path

@@ -8,8 +8,6 @@ Source: the idea of SQLite's sqlite3_rsync.
 Invariant: files are hashed in slices of SLICE_BYTES, and only one slice is in memory at a time.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Decides how to merge buckets that were created with the same name in different regions."""
 
-from __future__ import annotations
-
 from dwd.base.crdt.clock import region_of
 from dwd.base.crdt.notes import Notes
 from dwd.base.errors import Conflict

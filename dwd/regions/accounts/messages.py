@@ -1,7 +1,5 @@
 """The messages that replicate accounts (users, access keys and buckets) between regions."""
 
-from __future__ import annotations
-
 from dataclasses import field
 from typing import ClassVar
 

@@ -1,7 +1,5 @@
 """Pushes a change of a named encryption key to the other regions at once, and warns of those that did not apply it."""
 
-from __future__ import annotations
-
 from dwd.base.errors import DwError, InvariantViolation
 from dwd.base.regions import Region
 from dwd.meta.client import MetaClient

@@ -3,8 +3,6 @@
 It also creates and deletes local buckets to match the merged state.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 

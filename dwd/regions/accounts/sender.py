@@ -5,8 +5,6 @@ digests of all their accounts. After a leader change, the new leader resends not
 The sender resends everything if the digests keep differing, for example after a region restarts on rolled-back disks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 

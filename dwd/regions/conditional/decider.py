@@ -4,8 +4,6 @@ Invariant: a region uses a reservation only once it has the deciding region's st
 another region has made or can still make under the previous reservation.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import replace

@@ -6,8 +6,6 @@ it, and the new decider must have them all.
 Hazard: the wait ends after HANDOVER_MS_MAX, because the change may have been made to remove a lost region.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Protocol
 

@@ -1,7 +1,5 @@
 """The requests with which regions reserve a key for a conditional write."""
 
-from __future__ import annotations
-
 from dwd.base.crdt.register import Register
 from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp

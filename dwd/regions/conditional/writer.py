@@ -5,8 +5,6 @@ the shard checks the condition and the reservation together. A region that lacks
 first, so that a client whose condition fails can read the winner. The answer carries that change, unless it is large.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress

@@ -6,8 +6,6 @@ Hazard: the hook may be called again for the same conflict, after a crash or a c
 no side effects.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import re

@@ -3,8 +3,6 @@
 It queries the metadata shards, so it works on any node.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from contextlib import aclosing

@@ -3,8 +3,6 @@
 Each resolution is committed to the shard with a single CloseConflict command.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import structlog

@@ -7,8 +7,6 @@ by priority moves the key to a value of higher priority, or replaces a write tha
 one conflict record and opens no new one.
 """
 
-from __future__ import annotations
-
 from typing import assert_never
 
 from dwd.base.crdt.clock import region_of

@@ -5,8 +5,6 @@ these records in rounds, taking one page from each bucket in turn. It keeps no s
 queries the shards only if one has changed or a resolution is due.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Awaitable, Callable

@@ -4,8 +4,6 @@ An unplanned failover fences the lost region, which closes it to writes. When th
 once replication has caught up in both directions.
 """
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

@@ -5,8 +5,6 @@ other regions what they have yet to send, and stores what `dwd.regions.failover.
 answers /health/region from that record.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The dependencies and steps that the failover jobs and `AutoFailover` share."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Measures this region's present state (`RegionFacts`) for the judgment of a loss of regions."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress

@@ -9,8 +9,6 @@ node whose clock is behind therefore sees the lease expire late, so a failover w
 is even further behind still acknowledges writes after the failover has stopped waiting.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from dwd.base.clock import Clock

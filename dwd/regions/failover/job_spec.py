@@ -1,7 +1,5 @@
 """Parses the arguments of failover jobs and other region jobs, and runs the checks that their plans share."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Mapping
 from dataclasses import asdict

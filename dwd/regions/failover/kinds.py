@@ -1,7 +1,5 @@
 """Lists the job kinds that operate on regions."""
 
-from __future__ import annotations
-
 from dwd.meta.jobs.kinds import JobKind
 from dwd.regions.failover.context import FailoverContext
 from dwd.regions.failover.planned import NAMES, PlannedKind

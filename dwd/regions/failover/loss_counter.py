@@ -13,8 +13,6 @@ sends the old epoch, which the target refuses. One that has, waits (`require_cou
 record are stored in one step, so no node knows one without the other.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import AsyncIterator, Sequence
 from typing import ClassVar

@@ -1,7 +1,5 @@
 """The health and failover messages that regions exchange."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from dwd.base.frozen import frozen

@@ -5,8 +5,6 @@ probes and votes on the federation config still pass. It is therefore not taken 
 removed. Every other request fails as retryable, so the changes wait in their backlogs until the region is upgraded.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from typing import Any

@@ -1,7 +1,5 @@
 """The jobs that move clients away from a reachable region without data loss: failover, failback and drain."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from dwd.base.errors import Conflict, DwError, SafetyRefused, Unavailable

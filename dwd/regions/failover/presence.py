@@ -8,8 +8,6 @@ Invariant: a node passes /health/region only after it has read the confirmation 
 same record holds the return, so all nodes give the same answer. An idle region writes nothing.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable

@@ -9,8 +9,6 @@ Invariants: a region that could not be asked never counts as ready. The check is
 its errors stop a failover.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable, Iterator, Mapping

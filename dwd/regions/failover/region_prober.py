@@ -5,8 +5,6 @@ probes, so the traffic between two regions does not grow with their size. Any no
 linearizable read of its control group to do so. A region that has lost its quorum therefore appears to be down.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress

@@ -1,7 +1,5 @@
 """The job that permanently removes a region from its federation."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 

@@ -5,8 +5,6 @@ The job does not move any data. Normal replication from the other regions does t
 only then marks the region as ready for clients.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Mapping

@@ -6,8 +6,6 @@ Hazard: a partitioned region accepts writes until it learns that it is fenced, u
 (`dwd.regions.failover.isolation`). Those writes are merged when it returns.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 

@@ -5,8 +5,6 @@ reject some of its changes. However, some rejections end only when the object is
 deletes. A waiver breaks this deadlock. It expires when the region is fenced again.
 """
 
-from __future__ import annotations
-
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.regions import Region

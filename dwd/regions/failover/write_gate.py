@@ -7,8 +7,6 @@ that the region is closed. The command that closes a gate goes through the shard
 later writes. The backlog is read only after that command has committed in every shard.
 """
 
-from __future__ import annotations
-
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, InvariantViolation, Unavailable
 from dwd.base.ids import GroupId

@@ -5,8 +5,6 @@ proves nothing by itself, because any CA can issue any name. The caller is there
 whose CA signed the certificate. The certificate must also name that region's cluster.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from functools import lru_cache

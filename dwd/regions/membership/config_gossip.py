@@ -3,8 +3,6 @@
 It also updates the config when this region's certificate authorities (CAs) change.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
 

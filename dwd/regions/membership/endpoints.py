@@ -10,8 +10,6 @@ Hazard: two nodes can execute a request at the same time, so requests must be id
 Source: Dean and Barroso 2013, "The tail at scale" (hedged requests).
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import defaultdict

@@ -4,8 +4,6 @@ An invitation is a join token (`dwd.net.pki.tokens`) that is listed in the feder
 joining cluster the inviting region's CA, so even the first call uses mutual TLS.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 

@@ -1,7 +1,5 @@
 """The messages that regions exchange about the federation config."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from dwd.base.frozen import frozen

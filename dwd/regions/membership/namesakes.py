@@ -1,7 +1,5 @@
 """Finds the users, access keys and other IAM entities that a join would merge only because they share a name."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Collection, Iterator, Sequence
 from fnmatch import fnmatchcase

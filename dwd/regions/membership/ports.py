@@ -1,7 +1,5 @@
 """The interface for requests between regions."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from enum import IntEnum
 from typing import Any, ClassVar, Protocol

@@ -10,8 +10,6 @@ Invariants:
 * A node that has answered at an endpoint is not dialed at another address, and `region_proxies` are never bypassed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field

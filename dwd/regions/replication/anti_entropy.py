@@ -7,8 +7,6 @@ The leader of the control Raft group runs the scheduled comparisons, and keeps t
 therefore runs soon after that group gets a new leader, or the region is restored.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -6,8 +6,6 @@ Invariant: a block counts against the window until it and all earlier blocks are
 transfer resumes at the first block that the receiver lacks. At most one window of data is therefore sent again.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Hashable
 from dataclasses import dataclass, field

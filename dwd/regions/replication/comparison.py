@@ -6,8 +6,6 @@ therefore read three times: locally, in the other region, and locally again. The
 region lacks, and the last two show what this region lacks.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator, Sequence

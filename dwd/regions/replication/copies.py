@@ -5,8 +5,6 @@ stores the whole bucket, and has no job that deletes its own copies. The asking 
 So if two regions ask each other at the same time, both refuse.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from typing import ClassVar

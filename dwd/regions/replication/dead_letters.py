@@ -1,7 +1,5 @@
 """Lists and retries the changes that another region has rejected."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from dataclasses import replace
 

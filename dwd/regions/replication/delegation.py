@@ -4,8 +4,6 @@ The blocks go to another region. The leader still limits the bytes in flight, an
 fails to send a block, the leader sends that block itself.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 import structlog

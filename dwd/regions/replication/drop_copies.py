@@ -7,8 +7,6 @@ Invariants:
 * Nothing is fetched into this region, and nothing is deleted in the bucket's current regions.
 """
 
-from __future__ import annotations
-
 import json
 import math
 from collections.abc import Iterable, Mapping, Sequence

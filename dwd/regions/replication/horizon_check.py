@@ -13,8 +13,6 @@ Hazard: regions that were removed or forcibly failed over are not asked. A versi
 therefore reappear. If their answer were required, a new region could never be filled to replace a lost one.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 from dataclasses import replace

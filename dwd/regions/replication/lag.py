@@ -3,8 +3,6 @@
 A node remembers which buckets are behind, and their last counts. It reads a bucket again only when that has changed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from functools import partial
 from operator import itemgetter

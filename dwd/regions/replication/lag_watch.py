@@ -8,8 +8,6 @@ nodes lead are therefore also reread every DOUBT_SECONDS. The lag limit of autom
 guess, so while it is set, the node that reports to the other regions rereads every shard in every scan.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import partial

@@ -1,7 +1,5 @@
 """Decides how long a region keeps its copies of a bucket from which it was removed."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 from dataclasses import replace

@@ -3,8 +3,6 @@
 It also slows or rejects writes when the replication lag nears a bucket's recovery point objective (RPO).
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 

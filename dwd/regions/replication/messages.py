@@ -3,8 +3,6 @@
 The sender offers object versions, and the receiver replies which of them it still needs.
 """
 
-from __future__ import annotations
-
 from dataclasses import field
 from enum import IntEnum
 from typing import ClassVar

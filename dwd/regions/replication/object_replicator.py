@@ -1,7 +1,5 @@
 """Replicates object versions of one bucket to one other region. The caller tracks what has been delivered."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, aclosing, contextmanager

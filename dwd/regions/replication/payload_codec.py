@@ -7,8 +7,6 @@ customer's key (SSE-C) replicate too.
 Invariant: received data is stored only if it matches the checksum that the region of origin computed.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Sequence

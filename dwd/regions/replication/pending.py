@@ -1,7 +1,5 @@
 """Lists the changes of a bucket that another region has not acknowledged, a page at a time."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable
 
 from dwd.base.errors import Conflict

@@ -10,8 +10,6 @@ miss an earlier write, until replication has caught up.
 Source: Attiya, Bar-Noy and Dolev 1995, "Sharing memory robustly in message-passing systems".
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

@@ -7,8 +7,6 @@ Invariants:
 * Blocks are decrypted in this region, so a customer's key (SSE-C) never leaves the region that received it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import AsyncGenerator

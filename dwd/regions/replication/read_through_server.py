@@ -9,8 +9,6 @@ Hazard: once a version is deleted, only its pins still list its blocks, and pins
 therefore fails if every node that pinned the version restarts.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Hashable, Sequence
 from contextlib import ExitStack

@@ -14,8 +14,6 @@ That check fails if the earlier version is still in flight. To cover this case, 
 that it accepts back to its sender. A region with the whole bucket responds by queuing the key's later versions again.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterable
 from dataclasses import replace

@@ -4,8 +4,6 @@ A bucket's size is whatever a region with a full copy of it currently reports. A
 would be inexact. It could count a resent change twice, or subtract an object twice if two regions delete it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Sequence
 from contextlib import suppress

@@ -17,8 +17,6 @@ confirms that it has no such record left to send.
 The record and its replacement may be in different shards, so these checks cannot be part of a shard command.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.base.crdt.clock import covers, region_of

@@ -4,8 +4,6 @@ Only the restoring region can read the backup, so it is asked about each miss. A
 restored has arrived here. After that, the restoring region is asked whether the page lacks something there too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Sequence
 from contextlib import suppress
 from typing import Protocol

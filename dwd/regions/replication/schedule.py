@@ -6,8 +6,6 @@
 A time range that crosses midnight belongs to the day on which it begins.
 """
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
 

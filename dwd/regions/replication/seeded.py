@@ -6,8 +6,6 @@ Each bucket is tracked separately. The job in `dwd.regions.failover.seed_job` wa
 accepts clients.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.base.clock import Clock

@@ -1,7 +1,5 @@
 """Keeps the few buckets that a worker has to attend to, and looks again only at those that change."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from dwd.base.regions import Region

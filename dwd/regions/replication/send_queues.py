@@ -14,8 +14,6 @@ Invariant: progress is recorded only after the region has answered. If the sende
 simply sent again.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from dataclasses import replace

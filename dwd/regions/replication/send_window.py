@@ -18,8 +18,6 @@ Invariants:
 Source: Cardwell et al., "BBR: Congestion-Based Congestion Control" (2016), for the two estimates.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import Counter, deque

@@ -8,8 +8,6 @@ The worker reads a bucket when it begins to lead the shard, and then only when t
 remembers only the buckets that have work waiting.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Computes which buckets a shard should replicate to which regions, and the next command towards that state."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from itertools import chain
 

@@ -5,8 +5,6 @@ receive any block. A node therefore writes its block to the devices immediately,
 block is next. The shard checks the order again, so a mistake here only causes a block to be sent again.
 """
 
-from __future__ import annotations
-
 import asyncio
 from bisect import insort
 from contextlib import suppress

@@ -7,8 +7,6 @@ Hazard: the shares are computed from cached backlogs (`dwd.regions.replication.l
 refreshed, the nodes together may exceed the limit.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from contextlib import nullcontext

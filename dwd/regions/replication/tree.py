@@ -1,7 +1,5 @@
 """Builds a bucket's Merkle tree across this region's shards, and serves other regions' requests about it."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import AsyncIterator, Iterable, Sequence
 from dataclasses import replace

@@ -4,8 +4,6 @@ A listing also works during a partition. It then omits the uploads of the region
 regions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import ClassVar

@@ -3,8 +3,6 @@
 No request contains an object's data or headers.
 """
 
-from __future__ import annotations
-
 from dataclasses import field
 
 from dwd.base.frozen import frozen

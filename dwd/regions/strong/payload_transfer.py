@@ -4,8 +4,6 @@ Before Paxos decides a write, its data is copied to a second region. After Paxos
 lacks the data fetches it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial

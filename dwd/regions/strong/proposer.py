@@ -6,8 +6,6 @@ Invariant: every value that a call returns was chosen by Paxos. It includes the 
 for the key before the call began.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Sends a request to several regions, including the local one, and returns as soon as enough have answered."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress

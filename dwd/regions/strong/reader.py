@@ -4,8 +4,6 @@ Invariant: a shard exposes only chosen values, and never replaces one with an ol
 latest chosen value and then reads the shard. So what it reads was current at some moment during the request.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

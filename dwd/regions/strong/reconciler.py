@@ -3,8 +3,6 @@
 No guarantee to clients depends on this worker.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from functools import partial
 

@@ -12,8 +12,6 @@ Invariants:
 * Strong consistency ends only after all voters refuse new writes, and every holder has applied all accepted writes.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial

@@ -6,8 +6,6 @@ deleting keys, without ever exceeding the quota.
 Hazard: the rows are counted by a background scan, so a bucket can exceed its limit by the keys deleted during one scan.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 

@@ -14,8 +14,6 @@ Source: Michael et al. 2017, "Recovering shared objects without stable storage".
 Hazard: a vote is lost if all regions that cast it go back to old disks before any of them has recovered it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Awaitable, Callable

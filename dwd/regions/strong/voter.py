@@ -3,8 +3,6 @@
 Any node can answer a request, because the votes are stored in the metadata shards.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 

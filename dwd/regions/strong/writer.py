@@ -7,8 +7,6 @@ Invariant: a draft is proposed only after its data has been copied. So any propo
 finish the write, even if the writer's region is lost.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Defines how many file descriptors each subsystem gets. `dwd.node.config.descriptors` computes the numbers."""
 
-from __future__ import annotations
-
 from dwd.base.frozen import frozen
 
 

@@ -1,7 +1,5 @@
 """Describes this node's directories, listeners and processes for the packages in `dwd.features`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from pathlib import Path
 

@@ -48,8 +48,6 @@ data_dir/      node.json           the cluster and node that own this data, and 
                sql/                spill files of queries that exceed their memory (dwd.features.sql.engine)
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from dwd.base.frozen import frozen

@@ -1,7 +1,5 @@
 """Defines the sections of dwd.toml. Every field needs a description, from which `deploy/dwd.toml` is generated."""
 
-from __future__ import annotations
-
 import socket
 from enum import Enum
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The value types of settings: sizes, addresses and names. Each is parsed and validated once, on input."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 import socket

@@ -7,8 +7,6 @@ Invariants:
   other batch of that segment is written.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Sequence
 from pathlib import Path

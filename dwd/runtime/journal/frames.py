@@ -24,8 +24,6 @@ wrote no such frame.
   computes only one small checksum per offset, even if garbage there claims a huge length.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Sequence
 

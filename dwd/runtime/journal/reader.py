@@ -1,7 +1,5 @@
 """Reads a journal's records (frames) by position, and verifies their checksums."""
 
-from __future__ import annotations
-
 import contextlib
 import threading
 from collections import OrderedDict

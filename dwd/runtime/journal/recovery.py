@@ -11,8 +11,6 @@ Recovery uses this order to classify damage:
   already discarded the batch and reused its number.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Generator, Iterator, Mapping
 from dataclasses import replace

@@ -4,8 +4,6 @@ After damage, the scan checksums 20 bytes at every multiple of BATCH_ALIGNMENT t
 therefore linear in the segment size, whatever the damaged bytes contain.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from dwd.base.checksum import crc32c

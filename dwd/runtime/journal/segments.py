@@ -12,8 +12,6 @@ rest of the file is empty, a power loss interrupted the segment's creation. An i
 that the segment is damaged.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Sequence
 from pathlib import Path

@@ -14,8 +14,6 @@ Hazard: after a failed sync the device's contents are unknown (dwd.runtime.os_fi
 appends and calls `on_fatal`. The node must stop and recover from what it can read back.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import queue

@@ -10,8 +10,6 @@ Invariants:
 Source: Misra and Gries, "Finding repeated elements" (1982), with the decrements done in batches.
 """
 
-from __future__ import annotations
-
 from heapq import nlargest
 from statistics import median_high
 

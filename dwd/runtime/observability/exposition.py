@@ -3,8 +3,6 @@
 Source: Prometheus, "Exposition formats" (text 0.0.4), and the OpenMetrics specification 1.0.0.
 """
 
-from __future__ import annotations
-
 import math
 import zlib
 from collections.abc import Iterable, Iterator

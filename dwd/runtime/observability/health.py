@@ -8,8 +8,6 @@ what is already known: probes come every few seconds and must not wait for a pee
 * ready: this node should be sent requests. Failing means wait, or ask another node.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from dwd.base.errors import InvariantViolation

@@ -4,8 +4,6 @@ Counters and histograms are sent as increments, so that totals never fall when a
 summed in general. Each gauge therefore gets a label that names its process, and is removed when that process exits.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import field

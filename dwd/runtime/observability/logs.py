@@ -12,8 +12,6 @@ Output is rate limited (`LogBudget`), except for debug lines. Each (logger, even
 flood of one event does not hide the others. Event names must therefore be constant.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import re

@@ -13,8 +13,6 @@ Hazard: additions take no lock, and so rely on the GIL. CPython switches threads
 on a number in an attribute slot or a list involves neither. An interpreter without the GIL would lose additions.
 """
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set

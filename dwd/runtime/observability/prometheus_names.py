@@ -3,8 +3,6 @@
 Source: OpenTelemetry specification, "Prometheus and OpenMetrics Compatibility", section "Metric Metadata".
 """
 
-from __future__ import annotations
-
 from dwd.runtime.observability.metrics import Counter, Instrument
 
 UNIT_WORDS = {"s": "seconds", "By": "bytes", "By/s": "bytes_per_second"}

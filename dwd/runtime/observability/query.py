@@ -7,8 +7,6 @@ Every series has the label `node`, which names the node that recorded it. `dwd.f
 form of these queries.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Callable, Mapping

@@ -4,8 +4,6 @@ A daemon logs to standard error, which it cannot read back. Warnings have their 
 logs does not evict them. Child processes send their lines to the daemon with each heartbeat.
 """
 
-from __future__ import annotations
-
 import json
 import secrets
 from collections import deque

@@ -3,8 +3,6 @@
 The rejected value is never logged, because the client may have put a secret into the wrong field.
 """
 
-from __future__ import annotations
-
 import structlog
 
 from dwd.base.errors import DwError, InvalidArgument, Unauthenticated

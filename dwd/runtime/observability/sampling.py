@@ -1,7 +1,5 @@
 """Decides at the end of a request whether its trace is kept, that is, exported to the OpenTelemetry collector."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from enum import Enum
 

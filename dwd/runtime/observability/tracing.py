@@ -10,8 +10,6 @@ Invariants:
 * A trace that cannot be exported records only the spans that `sum_steps` reads.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, nullcontext

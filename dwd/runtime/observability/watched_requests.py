@@ -7,8 +7,6 @@ the reader decodes them, because work on each single request would cost several 
 Invariant: while nobody traces, BUFFERS is empty, and a request does nothing but test that.
 """
 
-from __future__ import annotations
-
 import json
 import secrets
 from collections import deque

@@ -4,8 +4,6 @@ A real Raft core stands for each node, with the daemon's options. They run in lo
 message is counted as a frame of its own, in the bytes of the real encoder and without those of gRPC and TLS.
 """
 
-from __future__ import annotations
-
 import tracemalloc
 from collections import Counter
 from contextlib import closing

@@ -5,8 +5,6 @@ groups that the node leads are made, and only the nodes with a voter of one: the
 simulated time leaves out all work, so the processor time of a surviving node stands beside it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable, Mapping

@@ -1,7 +1,5 @@
 """A cluster as control knows it: nodes, devices and shards, entered by real commands into the real state machine."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import closing
 from functools import cached_property

@@ -1,7 +1,5 @@
 """The planner of layouts: how evenly it fills devices, what a loss costs, and what moves when a node is added."""
 
-from __future__ import annotations
-
 from dwd.blocks.placement.core.movement import Movement
 from perf.blocks.bench_placement import LOAD, cluster, planned
 from perf.cluster.scale.fleet import ZONES, Fleet

@@ -1,7 +1,5 @@
 """One shard's real state machine and database, with up to a million objects (`perf.harness.shard_data`)."""
 
-from __future__ import annotations
-
 import random
 import statistics
 from collections.abc import Callable

@@ -3,8 +3,6 @@
 Each move is taken to be done within the window in which it was decided, and each hand-over within its round.
 """
 
-from __future__ import annotations
-
 import statistics
 from collections import Counter
 from collections.abc import Iterable, Mapping

@@ -5,8 +5,6 @@ calls are real, but they share one connection without TLS, and the time of both 
 the answers together, and dwctl's code draws the page for a terminal.
 """
 
-from __future__ import annotations
-
 import asyncio
 import io
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """The one table: a row for each figure, a column for each size, and each cell beside the last kept one."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Callable, Mapping, Sequence

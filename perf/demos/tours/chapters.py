@@ -1,7 +1,5 @@
 """The chapters of the tour. Each checks what its sentences claim."""
 
-from __future__ import annotations
-
 import sys
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """The files of the tour, and the S3 clients that read and write them throughout."""
 
-from __future__ import annotations
-
 import hashlib
 import random
 import threading

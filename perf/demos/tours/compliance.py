@@ -5,8 +5,6 @@ python -m perf.demos.tours.compliance [--out dist/tours/compliance.md]
 Each chapter verifies its claims, so the tour is also a test. It installs `cryptography` for the auditor.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import tempfile

@@ -6,8 +6,6 @@ Each chapter verifies its claims, so the tour is also a test. It needs Chromium.
 the page. To update the picture in README.md, copy overview.png from there to docs/images.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 import tempfile

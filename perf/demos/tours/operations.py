@@ -3,8 +3,6 @@
 python -m perf.demos.tours.operations [--objects 100_000] [--out docs/tour.md]
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 import tempfile

@@ -1,7 +1,5 @@
 """The page that the tour writes: sentences, and commands with what they really printed."""
 
-from __future__ import annotations
-
 import json
 import re
 import socket

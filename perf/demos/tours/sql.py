@@ -5,8 +5,6 @@ python -m perf.demos.tours.sql [--out dist/tours/sql.md]
 Each chapter verifies its claims, so the tour is also a test. It needs psql.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import shutil

@@ -5,8 +5,6 @@ python -m perf.demos.tours.upgrade [--nodes 3] [--rate 20] [--out dist/tours/upg
 Each chapter verifies its claims, so the tour is also a test.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import shlex

@@ -4,8 +4,6 @@ It works on daemons of any tree, and costs nothing until it is told to count. On
 in the folder that `FOLDER` names ("count", "profile", "holds" or "stop") and answers there with a JSON document.
 """
 
-from __future__ import annotations
-
 import asyncio
 import cProfile
 import ctypes

@@ -1,7 +1,5 @@
 """Reaches the limits of policies, groups, roles, identity providers and sessions."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Reaches the limits of backups and runbooks."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import tempfile

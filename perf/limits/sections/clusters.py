@@ -1,7 +1,5 @@
 """Reaches the limits of clusters and regions. Those of many machines are reached in the state machines alone."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

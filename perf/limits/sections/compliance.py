@@ -1,7 +1,5 @@
 """Reaches the limits of the audit log, compliance and SQL."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import io

@@ -1,7 +1,5 @@
 """Reaches the limits of metrics, SLOs, alerts and the console."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import json

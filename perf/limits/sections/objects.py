@@ -1,7 +1,5 @@
 """Reaches the limits of objects and buckets."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import http.client

@@ -3,8 +3,6 @@
 libpq's variables name a node that has the bucket `shop` and the view `sales`.
 """
 
-from __future__ import annotations
-
 import os
 from urllib.parse import quote
 

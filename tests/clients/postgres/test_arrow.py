@@ -1,7 +1,5 @@
 """ADBC and polars, which read results through binary COPY."""
 
-from __future__ import annotations
-
 import datetime as dt
 
 import polars as pl

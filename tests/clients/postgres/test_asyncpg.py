@@ -1,7 +1,5 @@
 """asyncpg encodes each parameter by the type that the server describes."""
 
-from __future__ import annotations
-
 import asyncio
 import datetime as dt
 import io

@@ -1,7 +1,5 @@
 """node-postgres, from npm. It sends every parameter as text without a type."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

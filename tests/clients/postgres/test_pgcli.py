@@ -1,7 +1,5 @@
 """pgcli: the program, its commands and its completion."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

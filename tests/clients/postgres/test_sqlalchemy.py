@@ -1,7 +1,5 @@
 """SQLAlchemy with each of its drivers, and pandas on top of it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 

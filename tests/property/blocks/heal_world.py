@@ -9,8 +9,6 @@ killed, as a request that is under way is carried out all the same; answers go t
 Law: a fragment that a live row names is never deleted. Checked at every deletion and at every commit.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import dataclass

@@ -2,8 +2,6 @@
 what it says, and says so.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from enum import Enum

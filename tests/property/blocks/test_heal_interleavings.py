@@ -1,7 +1,5 @@
 """Whatever happens at whatever moment, no fragment that a row names is deleted, and in the end all is redundant."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Laws of layouts, for clusters of any shape: spread, balance, least movement, determinism, and their encoded form."""
 
-from __future__ import annotations
-
 import zlib
 from collections import Counter
 from collections.abc import Sequence

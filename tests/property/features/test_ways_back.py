@@ -1,7 +1,5 @@
 """An undo and a restore from the same time bring back the same bucket, if only deletions have followed that time."""
 
-from __future__ import annotations
-
 import random  # noqa: TID251 - seeded
 from collections import Counter
 

@@ -1,7 +1,5 @@
 """Laws of applying: batches do not matter, sessions execute once, listings equal the naive ones."""
 
-from __future__ import annotations
-
 import itertools
 import tempfile
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A scan and the history give the state at every stamp; a hold changes nothing else, and leaves nothing behind."""
 
-from __future__ import annotations
-
 import random  # noqa: TID251 - seeded, in a test
 from collections.abc import Iterator
 from contextlib import closing

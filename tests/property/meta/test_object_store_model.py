@@ -2,8 +2,6 @@
 and the collector gets exactly the blocks nobody names.
 """
 
-from __future__ import annotations
-
 import shutil
 import tempfile
 from collections import Counter

@@ -1,7 +1,5 @@
 """Laws of client sessions: once, whatever stands in the log how often, wherever the state went meanwhile."""
 
-from __future__ import annotations
-
 import tempfile
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Laws of the state hash: it is that of the rows, whatever led to them, and nothing can change a row unseen."""
 
-from __future__ import annotations
-
 import hashlib
 import itertools
 import marshal

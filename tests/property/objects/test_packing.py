@@ -1,7 +1,5 @@
 """Laws of packed blocks: what was put in comes out, by any range, and whatever was changed on the way is refused."""
 
-from __future__ import annotations
-
 from random import Random  # noqa: TID251 - seeded by Hypothesis
 
 import pytest

@@ -1,7 +1,5 @@
 """After every change to the control state, each prepared answer equals the one that is computed from scratch."""
 
-from __future__ import annotations
-
 import json
 import random  # noqa: TID251 - seeded, in a test
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The group survives what networks, disks and clocks do, seed by seed."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

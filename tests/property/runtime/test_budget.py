@@ -1,7 +1,5 @@
 """The byte budget against a model of who holds what and who waits, in any order of asking, leaving and giving up."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager

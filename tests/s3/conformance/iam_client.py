@@ -3,8 +3,6 @@
 `DWD_S3_DWCTL` is the command line of dwctl, as JSON. This module imports nothing of dwd.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -5,8 +5,6 @@ users of their own, so that none sees the buckets of another. `DWD_S3_RESULTS` n
 JSON document a line. The suite has an environment of its own, so this module imports nothing of dwd.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import sys

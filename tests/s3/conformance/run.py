@@ -6,8 +6,6 @@
 The suite runs in an environment of its own (`--python`), in several processes, each with users of its own.
 """
 
-from __future__ import annotations
-
 import argparse
 import configparser
 import json

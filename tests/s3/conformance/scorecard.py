@@ -4,8 +4,6 @@ A test counts for the first feature whose pattern its name matches. Tests that t
 server it was written for, and those for that server's own extensions to S3, are set apart with the reason.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable, Mapping, Sequence

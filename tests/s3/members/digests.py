@@ -1,7 +1,5 @@
 """Probes of checksums and of customer keys: a wrong one must be noticed."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 from typing import Any

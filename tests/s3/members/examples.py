@@ -1,7 +1,5 @@
 """Valid parameters of operations. The examples of a document together hold every member that is kept."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

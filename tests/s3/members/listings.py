@@ -1,7 +1,5 @@
 """Probes of the members of listings."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from tests.s3.members.model import (

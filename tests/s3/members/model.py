@@ -1,7 +1,5 @@
 """Lists the input members of botocore's S3 model, and registers the probes that account for them."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from datetime import UTC, datetime

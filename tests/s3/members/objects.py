@@ -1,7 +1,5 @@
 """Probes of the members that write, read and delete objects."""
 
-from __future__ import annotations
-
 import base64
 from typing import Any
 

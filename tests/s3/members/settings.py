@@ -1,7 +1,5 @@
 """Probes of buckets, access and configuration documents."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from botocore import xform_name

@@ -3,8 +3,6 @@
 `pytest -s tests/s3/members -k headers` prints the table, and `-vv` adds a line for each member.
 """
 
-from __future__ import annotations
-
 import asyncio
 import traceback
 from collections import Counter

@@ -1,7 +1,5 @@
 """One trial of one input member: a valid request of its operation, which a probe varies."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Any

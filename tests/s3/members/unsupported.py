@@ -1,7 +1,5 @@
 """Probes of the members that are refused, and of those that have nothing to act on."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from tests.s3.members.examples import REPLICATION

@@ -1,7 +1,5 @@
 """The engine of alerts under changes of its leader. `ALERT_SEEDS` sets how many seeds the campaign plays."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterable
 from functools import partial

@@ -3,8 +3,6 @@
 Each condition that lasts must become exactly one incident, no short one may become any, and all must be resolved.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Callable

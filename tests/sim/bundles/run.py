@@ -1,7 +1,5 @@
 """Runs simulated bundles, once for each seed: `make sim-bundles`. The same seed is the same run."""
 
-from __future__ import annotations
-
 import sys
 
 from tests.sim.bundles.world import run

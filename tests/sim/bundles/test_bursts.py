@@ -1,7 +1,5 @@
 """Simulated bundles in every test run; `make sim-bundles` runs many more."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.sim.bundles.world import run

@@ -4,8 +4,6 @@ Devices are slow or fail, commands come late or lose their answers, puts are can
 collector takes a block the moment it may. Every read, and after every burst every object and every count, is checked.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import tempfile

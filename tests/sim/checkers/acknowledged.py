@@ -1,7 +1,5 @@
 """No acknowledged write is lost: where its receipt says that it took effect, every replica has it."""
 
-from __future__ import annotations
-
 from dwd.base.ids import GroupId, LogIndex
 from tests.sim.checkers.state_machines import StateMachines
 from tests.sim.watching import Checker, Watch

@@ -1,7 +1,5 @@
 """A leader commits by counting only what it wrote in its own term; what came before follows (5.4.2, figure 8)."""
 
-from __future__ import annotations
-
 from dwd.raft.core.effects import Effects
 from dwd.raft.core.state import State
 from dwd.raft.core.types import Role

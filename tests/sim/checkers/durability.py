@@ -3,8 +3,6 @@ is committed is on a majority (the promise at `dwd.raft.core.effects`). Durable 
 store said was.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any

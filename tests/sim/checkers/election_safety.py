@@ -1,7 +1,5 @@
 """At most one leader a term (Ongaro & Ousterhout 2014, figure 3)."""
 
-from __future__ import annotations
-
 from dwd.raft.core.effects import Effects
 from dwd.raft.core.state import State
 from dwd.raft.core.types import Role

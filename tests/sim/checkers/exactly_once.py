@@ -1,7 +1,5 @@
 """A command of a session takes effect at most once, however often it stands in the log (thesis 6.3)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

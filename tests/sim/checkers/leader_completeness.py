@@ -2,8 +2,6 @@
 (figure 3: leader completeness, state machine safety).
 """
 
-from __future__ import annotations
-
 from dwd.raft.core.effects import Effects
 from dwd.raft.core.state import State
 from dwd.raft.core.types import Role

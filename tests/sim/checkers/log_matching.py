@@ -2,8 +2,6 @@
 and term decide the entry and the term of the one before.
 """
 
-from __future__ import annotations
-
 from dwd.raft.core.effects import Effects
 from dwd.raft.core.state import State
 from dwd.raft.core.types import EntryKind

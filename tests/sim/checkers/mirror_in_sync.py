@@ -4,8 +4,6 @@ An entry counts as acknowledged once any replica has committed it. The checker r
 a restarted voter may not know its former commit index.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from dwd.base.ids import GroupId

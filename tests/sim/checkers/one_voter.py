@@ -1,7 +1,5 @@
 """Two replicas never both count as the only voter, and a voter gives up its vote on disk before it says so."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from dwd.base.ids import GroupId, NodeId, ReplicaId

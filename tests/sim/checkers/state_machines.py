@@ -1,7 +1,5 @@
 """Every replica applies the same entries with the same outcomes: state machine safety, and determinism of `apply`."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """What a failover promises, checked at the moment when the first region learns of each change of the config."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Runs simulated failovers and failbacks, one federation for each seed: `make sim-failovers`."""
 
-from __future__ import annotations
-
 import sys
 
 from tests.sim.failovers.world import run

@@ -1,7 +1,5 @@
 """A simulated region that also runs the real failover jobs, and resumes them after a crash."""
 
-from __future__ import annotations
-
 from dwd.meta.jobs.runner import JobRunner
 from dwd.meta.jobs.store import JobStore
 from dwd.regions.failover.kinds import failover_kinds

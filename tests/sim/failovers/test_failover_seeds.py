@@ -1,7 +1,5 @@
 """A few simulated failovers in every test run; `make sim-failovers` runs many more."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

@@ -1,7 +1,5 @@
 """One run: an operator fails regions over and back under clients, and a fault strikes in a step of each job."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import tempfile

@@ -1,7 +1,5 @@
 """Stops the voter cleanly again and again, and causes a fault at a drawn step of its handover."""
 
-from __future__ import annotations
-
 import asyncio
 from contextvars import copy_context
 from functools import partial

@@ -1,7 +1,5 @@
 """Runs simulated pairs of a voter and its mirror, one for each seed: `make sim-mirrors`."""
 
-from __future__ import annotations
-
 import sys
 
 from tests.sim.mirrors.world import MirrorWorld, mirror_plan

@@ -1,7 +1,5 @@
 """Runs one simulated voter with its mirror. `make sim-mirrors` runs many more."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.sim.mirrors.world import MirrorWorld, mirror_plan

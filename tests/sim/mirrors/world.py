@@ -3,8 +3,6 @@
 The two swap roles whenever the voter is stopped cleanly (`dwd.raft.core.vote_handover`).
 """
 
-from __future__ import annotations
-
 from dataclasses import asdict, replace
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 Each checker yields (its name, what is wrong).
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any

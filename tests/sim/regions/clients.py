@@ -1,7 +1,5 @@
 """What clients and operators do in a region. Few keys and names, so that regions get in each other's way."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The conflicts of a simulated region, as its operator and its merge hook meet them."""
 
-from __future__ import annotations
-
 import asyncio
 
 from dwd.base.errors import Unavailable

@@ -3,8 +3,6 @@
 It reads no dots, vectors or entries: what it knows of cause and effect does not come from the code that it judges.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from dataclasses import replace

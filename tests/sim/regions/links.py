@@ -1,7 +1,5 @@
 """Links between simulated regions. Each direction may be cut, and loses, delays, reorders and repeats messages."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 from collections import defaultdict

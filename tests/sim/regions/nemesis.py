@@ -1,7 +1,5 @@
 """Faults of links, clocks and whole regions, and operators who change the charter in the midst of them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from contextlib import suppress

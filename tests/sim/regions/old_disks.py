@@ -1,7 +1,5 @@
 """A region is started on a copy of its disks that was taken in the midst of faults."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 

@@ -3,8 +3,6 @@
 It judges by what the clients were told, and reads no reservations.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Sequence

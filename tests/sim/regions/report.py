@@ -1,7 +1,5 @@
 """What happened in one run, and the first promise that was broken."""
 
-from __future__ import annotations
-
 import asyncio
 import zlib
 from collections import Counter

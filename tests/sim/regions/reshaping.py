@@ -4,8 +4,6 @@ A resharding takes no time here, for `tests.sim.shards` tries its protocol. But 
 request meets shards that still have their sibling's rows.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Iterator, Sequence

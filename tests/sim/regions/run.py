@@ -1,7 +1,5 @@
 """Runs simulated federations, one for each seed: `make sim-regions`. The same seed is the same run."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import logging

@@ -1,7 +1,5 @@
 """After the faults: what an operator and the upkeep of a cluster do, until no region owes another anything."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from contextlib import suppress

@@ -3,8 +3,6 @@
 Consensus inside a region has its own simulator, so here a command commits after a short while and is never lost.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import shutil

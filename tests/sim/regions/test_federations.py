@@ -1,7 +1,5 @@
 """A few simulated federations in every test run; `make sim-regions` runs many more."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.sim.regions.world import run

@@ -1,7 +1,5 @@
 """The history under a hold also misses nothing that merges, conflicts and votes do to the rows of a shard."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
 from typing import Any

@@ -3,8 +3,6 @@
 Each hold has a name of its own, and each framework is enabled once. So whoever releases one has seen it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """One run: three regions that store and a witness, from their first objects through faults to the last tombstone."""
 
-from __future__ import annotations
-
 import asyncio
 import tempfile
 from collections.abc import Awaitable, Callable, Iterable

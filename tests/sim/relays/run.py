@@ -1,7 +1,5 @@
 """Runs simulated clusters with a relay tree, one for each seed: `make sim-relays`. The same seed is the same run."""
 
-from __future__ import annotations
-
 import sys
 
 from tests.sim.relays.world import RelayWorld, relay_plan

@@ -1,7 +1,5 @@
 """One world with a relay tree in every test run; `make sim-relays` runs many more."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.sim.relays.world import RelayWorld, relay_plan

@@ -4,8 +4,6 @@ All its faults and checkers stay. Besides, control is written to all the time, a
 `dwd.meta.freshness` does. Once all is healed the tree must carry its load again, and every node must count as alive.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from contextlib import suppress

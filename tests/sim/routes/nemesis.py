@@ -1,7 +1,5 @@
 """Networks that half work. One shape follows another, with or without a sound network in between."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 from itertools import combinations, pairwise, permutations

@@ -4,8 +4,6 @@ A connection keeps the path that it was opened on. It stalls while a link of tha
 message has met a narrow link. It breaks and is opened again by the timeouts of `dwd.net.rpc.options`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence

@@ -1,7 +1,5 @@
 """Runs simulated clusters on networks that half work, one for each seed: `make sim-routes`."""
 
-from __future__ import annotations
-
 import sys
 
 from tests.sim.routes.world import RouteWorld, route_plan

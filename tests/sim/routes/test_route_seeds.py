@@ -1,7 +1,5 @@
 """One world with broken links in every test run, and what others have found. `make sim-routes` runs many more."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 from contextvars import copy_context

@@ -6,8 +6,6 @@
 * return: all routes are direct again soon after that.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Coroutine
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """What must hold across a shard and its children."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Follows the commands of jobs and reshardings. It announces their moments, and holds each job to what it says."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from enum import Enum, auto

@@ -4,8 +4,6 @@ Listings in small pages have to show each of them once, and two webhooks have to
 and one from the outbox. That one must also get the events of every key in order.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from contextlib import suppress

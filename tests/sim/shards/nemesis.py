@@ -1,7 +1,5 @@
 """The faults of `tests.sim.nemesis`, with operators who split, merge and move, and with faults aimed at their jobs."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from functools import partial

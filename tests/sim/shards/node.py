@@ -1,7 +1,5 @@
 """A simulated node that also runs the daemon's jobs and workers of shards, and tells a webhook."""
 
-from __future__ import annotations
-
 import asyncio
 import traceback
 from collections.abc import Collection, Sequence

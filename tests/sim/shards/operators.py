@@ -1,7 +1,5 @@
 """What operators ask for, through whichever node. The jobs are planned and started as the admin API does it."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from typing import TYPE_CHECKING

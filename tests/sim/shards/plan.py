@@ -1,7 +1,5 @@
 """One seed's world of shards as data."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, replace
 from enum import Enum

@@ -1,7 +1,5 @@
 """Runs simulated clusters whose shards split, merge and move, one for each seed: `make sim-shards`."""
 
-from __future__ import annotations
-
 import sys
 
 from tests.sim.run import main

@@ -1,7 +1,5 @@
 """What the scripted worlds share. All checkers watch them, and they have to come to rest like any other."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Splits and merges in circumstances that chance seldom brings about. Each is a script for a small world."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable
 from itertools import permutations

@@ -1,7 +1,5 @@
 """One harm at each moment of a split and of a merge, one after the other in one world."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

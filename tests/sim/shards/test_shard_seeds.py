@@ -1,7 +1,5 @@
 """One world of splits, merges and moves in every test run; `make sim-shards` runs many more."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.sim.shards.plan import shard_plan

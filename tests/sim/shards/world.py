@@ -4,8 +4,6 @@ All its faults and checkers stay, and apply to the new groups too. Once all is h
 left, and nothing of a replaced shard on any disk.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress

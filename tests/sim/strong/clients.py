@@ -1,7 +1,5 @@
 """Clients of a strong bucket in every region, and the history of what they were told."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import Awaitable, Callable

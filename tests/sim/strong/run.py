@@ -3,8 +3,6 @@
 Odd seeds have two holders and a witness, even ones three holders. `python -m tests.sim.strong.run 1 100` runs those.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import sys

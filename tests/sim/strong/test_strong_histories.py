@@ -1,7 +1,5 @@
 """Histories of strong buckets are linearizable under faults, and are not once a rule of the protocol is broken."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 from unittest.mock import AsyncMock

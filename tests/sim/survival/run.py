@@ -5,8 +5,6 @@ would be unreadable, a real write would fail, a group could not elect a leader o
 would not help. A settled cluster must also get the best answer that is true, so that "unknown" cannot pass.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import logging

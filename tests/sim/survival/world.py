@@ -4,8 +4,6 @@ Layouts, writes, substitutes, Raft members and the plan of a recovery come from 
 only what the nodes would report: counters, the last scan, and each leader's view of its group.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass, field, replace
 from random import Random  # noqa: TID251 - seeded, in a test

@@ -1,7 +1,5 @@
 """A cluster that converts a bucket to another profile."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Builds fragments, and writes blocks."""
 
-from __future__ import annotations
-
 import os
 
 from dwd.base.blocks import Owner

@@ -1,7 +1,5 @@
 """A block store with repair and garbage collection."""
 
-from __future__ import annotations
-
 import os
 
 from dwd.base.blocks import Owner

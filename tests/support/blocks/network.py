@@ -1,7 +1,5 @@
 """What two nodes need to exchange fragments under mutual TLS."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path

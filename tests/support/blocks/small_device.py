@@ -1,7 +1,5 @@
 """A device that is small enough to fill."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 

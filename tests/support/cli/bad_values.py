@@ -1,7 +1,5 @@
 """Values that no parameter can use, and what the tests need that try them on every verb."""
 
-from __future__ import annotations
-
 import inspect
 import traceback
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Writes dwctl's certificates."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from dwctl.context import ClusterContext

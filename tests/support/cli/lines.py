@@ -1,7 +1,5 @@
 """The command lines that show each verb at work: its own examples, unless the samples cannot answer those."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Prepares a federation for dwctl's region commands."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import closing
 

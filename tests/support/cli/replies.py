@@ -1,7 +1,5 @@
 """Builds the replies that dwctl gets from a mock server."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

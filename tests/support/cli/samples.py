@@ -4,8 +4,6 @@ So every verb can run without a cluster, and without an answer written for it. A
 and type. Where a verb needs more than that, the field stands in GIVEN.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field

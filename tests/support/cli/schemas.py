@@ -4,8 +4,6 @@ A part of a document that is a message of the admin API is described by that mes
 rest is described as it was seen: once with every field of the answers set, and once with the optional ones absent.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator
 from pathlib import Path

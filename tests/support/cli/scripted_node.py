@@ -1,7 +1,5 @@
 """A node that gives dwctl the answers that a test has prepared, and the result of one dwctl command."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Runs verbs in this process against a sample node, on a terminal of any width, at a time that stands still."""
 
-from __future__ import annotations
-
 import io
 import json
 import shlex

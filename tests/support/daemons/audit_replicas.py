@@ -1,7 +1,5 @@
 """Reads and edits the database of a node's audit log replica."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 

@@ -1,7 +1,5 @@
 """A real HAProxy in front of daemons, set up by the files of deploy/haproxy, and clients for it."""
 
-from __future__ import annotations
-
 import csv
 import io
 import itertools

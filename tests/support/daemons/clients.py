@@ -2,8 +2,6 @@
 that remembers what was acknowledged.
 """
 
-from __future__ import annotations
-
 import hashlib
 import threading
 from collections.abc import Callable, Iterator

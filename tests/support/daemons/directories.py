@@ -1,7 +1,5 @@
 """Real directory servers for tests: OpenLDAP's slapd, and Samba as a domain controller."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

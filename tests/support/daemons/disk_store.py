@@ -1,7 +1,5 @@
 """One real node with several small disks, a backup repository, and objects of every kind."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from concurrent.futures import ThreadPoolExecutor

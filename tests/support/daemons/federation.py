@@ -1,7 +1,5 @@
 """Real federations for tests: a cluster, an S3 client and dwctl for each region, and faults on the links."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager

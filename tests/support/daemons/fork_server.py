@@ -8,8 +8,6 @@ The server ends when its standard input closes.
 Hazard: it must never open a gRPC channel or start a thread, since neither survives a fork.
 """
 
-from __future__ import annotations
-
 import ctypes
 import gc
 import itertools

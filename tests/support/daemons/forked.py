@@ -7,8 +7,6 @@ Hazard: forks of one server share its hash seed, so they cannot show that replic
 The first node of the shared cluster, and of each cluster in the campaign, therefore starts as users start it.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import select

@@ -3,8 +3,6 @@
 A `Cluster` owns its directory and ends only the daemons it started. Waiting is always for a condition with a deadline.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """A node installed by hand, as the installation page says: its settings, `dwd init` or `dwd join`, `dwd run`."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """A cluster with an LDAP directory, as its people and its admin reach it."""
 
-from __future__ import annotations
-
 import re
 from contextlib import closing
 from http.client import HTTPConnection

@@ -1,7 +1,5 @@
 """One node at its defaults, whose function calls can be counted."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Fills a cluster of two nodes, and waits for its metadata mirror."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from tests.support.daemons.clients import client_at, content

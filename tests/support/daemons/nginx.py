@@ -1,7 +1,5 @@
 """Runs nginx for a test."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Clients of real daemons, and what they observe: refusals, audit records and disk usage."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Steps for tests that destroy voters during writes, and then recover the cluster."""
 
-from __future__ import annotations
-
 import os
 import signal
 import threading

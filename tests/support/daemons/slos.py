@@ -1,7 +1,5 @@
 """Applies and reads the service level objectives of a real cluster."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Makes a node of a real cluster catch up by snapshot."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Connects to a real cluster's SQL interfaces."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

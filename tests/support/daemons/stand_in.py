@@ -1,7 +1,5 @@
 """Creates and runs nodes that stand in for MinIO."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Damages and scans a real replica's database."""
 
-from __future__ import annotations
-
 import sqlite3
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Starts and finalizes clusters on the data of earlier releases."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Iterator

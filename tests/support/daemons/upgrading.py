@@ -1,7 +1,5 @@
 """What the campaign of upgrades shares: clusters of real wheels under clients, and waiting for an upgrade."""
 
-from __future__ import annotations
-
 import compileall
 import os
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """A real Vault in development mode on loopback, with the transit key `dwd` and a policy for it."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from collections.abc import Iterator

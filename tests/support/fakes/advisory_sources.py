@@ -8,8 +8,6 @@ Sources:
 Assumed: OSV answers `{}` where it knows nothing, and 404 for an unknown id.
 """
 
-from __future__ import annotations
-
 import io
 import json
 import re

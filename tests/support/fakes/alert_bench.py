@@ -1,7 +1,5 @@
 """The way from a metric to an alert in one process, on a manual clock: real history, evaluator and states of alerts."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable
 from functools import cache, partial

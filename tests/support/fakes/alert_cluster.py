@@ -4,8 +4,6 @@ Every look at the cluster, every read, write and attempt to send is a *step*, wi
 A test may do harm at any of those. The conditions of rules are what the test says they are.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from contextvars import Context, copy_context

@@ -3,8 +3,6 @@
 Source: Kubernetes, "API Conventions", under "Concurrency Control and Consistency": resource versions and conflicts.
 """
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """The real trail on nodes in one process. Only the log and the network are twins."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path

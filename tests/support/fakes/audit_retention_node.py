@@ -1,7 +1,5 @@
 """The keeping of the trail on one node: real objects and metadata, a trail in memory, and a clock that can leap."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Makes versions and small repositories without a cluster."""
 
-from __future__ import annotations
-
 from dwd.base.checksum import crc32c
 from dwd.features.backup.core.saved import SavedBlock, SavedChange, SavedVersion, Scope, VersionName
 from dwd.features.backup.repository.core.segments import Segment

@@ -1,7 +1,5 @@
 """A block store in memory that remembers what was written and what was given up, and fails when told to."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """A walk that only counts: no device is asked for anything."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from dwd.base.clock import Clock

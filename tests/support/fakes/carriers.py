@@ -1,7 +1,5 @@
 """Carriers in memory: a pair of ends, and one that cuts, doubles, reorders and stalls what passes."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping

@@ -4,8 +4,6 @@ Source: AWS S3 API Reference (PutObject, ListObjectsV2, ListObjectVersions, Dele
 Backblaze's "S3 Delete Object": without a version ID, a deletion only adds a delete marker.
 """
 
-from __future__ import annotations
-
 import hashlib
 import itertools
 import re

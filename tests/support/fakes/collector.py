@@ -3,8 +3,6 @@
 Source: opentelemetry-proto, collector/trace/v1/trace_service.proto: `Export`, and `partial_success` in its answer.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """One node with a real log, databases and metadata copy, but without listeners or fragments."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from collections.abc import AsyncIterator, Callable

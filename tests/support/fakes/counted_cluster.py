@@ -4,8 +4,6 @@ Threads and wires take no time, so a request is over before any tick or heartbea
 voters and has no device: wherever a block is placed, all of its fragments cross a wire.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections import Counter

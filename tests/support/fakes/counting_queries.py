@@ -1,7 +1,5 @@
 """A twin of `Queries` for the PostgreSQL door. Its language is a few words, and its rows count from 0."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import AsyncIterator, Iterator

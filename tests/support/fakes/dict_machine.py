@@ -1,7 +1,5 @@
 """A state machine over a dict. Commands are `key=value`; the result is the value that was there before."""
 
-from __future__ import annotations
-
 import json
 import threading
 from collections.abc import Sequence

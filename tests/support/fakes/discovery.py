@@ -3,8 +3,6 @@
 As over TLS, a node that is asked for by name is the only one that answers under it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A node in one process with what disaster recovery needs: real metadata, objects and jobs, and blocks on a shelf."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Writes repository format 1, as releases up to 1.3 did, for the tests that read or continue it."""
 
-from __future__ import annotations
-
 import hashlib
 from collections import Counter
 from contextlib import contextmanager

@@ -2,8 +2,6 @@
 independent implementation of the algorithm), or real clients in other threads and processes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import AsyncIterator, Iterator, Mapping

@@ -1,7 +1,5 @@
 """The object versions that the golden backup repositories hold."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.base.versions import Lock, LockMode

@@ -1,7 +1,5 @@
 """One node's real history, with instruments of its own, a manual clock, and a disk that can be full or hang."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from itertools import count

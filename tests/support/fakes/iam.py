@@ -1,7 +1,5 @@
 """One node with S3, STS and the admin services for users and policies, and an OIDC provider that tests can corrupt."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncIterator

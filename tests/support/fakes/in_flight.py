@@ -1,7 +1,5 @@
 """Counts the requests that a transfer has in flight, whatever the speed of the machine."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The monitor's doors and detectors in one object, on a manual clock, with accounts in memory."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

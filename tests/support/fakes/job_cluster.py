@@ -4,8 +4,6 @@ A proposal is carried out a moment after it was sent and answered a moment later
 or stand still at any of these moments. Everything accepted is kept in `log`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Links between regions in one process. Requests and answers pass the codec, and the checks of who may ask."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any

@@ -5,8 +5,6 @@ them again with TIMED_TURNS=1, by the CPU time of the loop's thread. A virtual m
 its host took away: so a timed test fails only when all of a few tries had a long turn.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import os

@@ -1,7 +1,5 @@
 """Files that are not what they say, or that are far larger than they look."""
 
-from __future__ import annotations
-
 import gzip
 import io
 from collections.abc import Callable

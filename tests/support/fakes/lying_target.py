@@ -1,7 +1,5 @@
 """A target in memory that lies and fails when told to."""
 
-from __future__ import annotations
-
 from dwd.base.errors import NoSpace, OutcomeUnknown
 from dwd.features.backup.repository.core.damage import make_missing_error
 from dwd.features.backup.repository.targets.port import FILE_BYTES_MAX, StoredFile

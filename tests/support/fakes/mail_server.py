@@ -3,8 +3,6 @@
 The protocol is aiosmtpd's. Like a strict relay, it wants a full domain name or an address in EHLO (RFC 5321, 4.1.1.1).
 """
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 import threading

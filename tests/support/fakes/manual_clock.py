@@ -1,7 +1,5 @@
 """A clock that stands still until a test moves it."""
 
-from __future__ import annotations
-
 EPOCH_MS = 1_700_000_000_000
 
 

@@ -1,7 +1,5 @@
 """A cluster of block stores in one process: real devices on a temporary directory, nodes joined by memory."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor

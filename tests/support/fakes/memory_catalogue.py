@@ -1,7 +1,5 @@
 """Block rows in memory: the twin of the catalogue that metadata gives to repair and collection."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace

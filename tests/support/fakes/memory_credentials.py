@@ -1,7 +1,5 @@
 """Access keys in memory."""
 
-from __future__ import annotations
-
 from dwd.objects.authentication import Credential
 
 

@@ -1,7 +1,5 @@
 """A `MetricHistory` that is told what was recorded. It answers with the evaluation of the real one."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Sequence
 

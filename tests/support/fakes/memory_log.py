@@ -1,7 +1,5 @@
 """The log store in memory: durable when its write returns, which it may be told to hold back or to fail."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping, Sequence
 from dataclasses import replace

@@ -5,8 +5,6 @@ atomic. Times come from the clock given. Its buckets keep no versions: who tests
 (`tests.support.fakes.object_node`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """The rebuilders of a `MemoryCluster`, joined by memory."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 

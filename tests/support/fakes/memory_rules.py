@@ -1,7 +1,5 @@
 """The rules MemoryObjects goes by: ranges, preconditions, grouping of keys, digests of multipart objects."""
 
-from __future__ import annotations
-
 import hashlib
 from base64 import b64decode
 from collections.abc import AsyncGenerator, Callable, Iterable, Iterator, Sequence

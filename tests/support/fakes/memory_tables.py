@@ -1,7 +1,5 @@
 """System tables in memory. They give exactly the rows and columns that a scan asks for, and note each scan."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 
 from dwd.base.work import run_to_completion

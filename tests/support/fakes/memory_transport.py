@@ -1,7 +1,5 @@
 """Nodes of one process that reach each other, unless a test has cut the way between them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Sequence
 

@@ -1,7 +1,5 @@
 """One metadata group without Raft: a real database, a log made up on the spot."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Sequence
 from pathlib import Path

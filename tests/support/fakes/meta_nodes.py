@@ -1,7 +1,5 @@
 """Nodes with metadata in one process: real hosts, databases and state machines; only log and network are twins."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from pathlib import Path

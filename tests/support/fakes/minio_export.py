@@ -1,7 +1,5 @@
 """Small archives in the form of MinIO's exports."""
 
-from __future__ import annotations
-
 import json
 import zipfile
 from pathlib import Path

@@ -1,7 +1,5 @@
 """An outward mirror between two buckets in memory, whose node can be stopped and started."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from types import SimpleNamespace

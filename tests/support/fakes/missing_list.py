@@ -1,7 +1,5 @@
 """Reads the whole list of what a restore could not restore."""
 
-from __future__ import annotations
-
 from dwd.base.ids import JobId
 from dwd.features.backup.repository.salvage.entries import MissingEntry
 from dwd.features.backup.restore.missing import list_missing

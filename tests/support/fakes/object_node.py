@@ -1,7 +1,5 @@
 """The real object service of a node in one process: metadata in a real database, blocks on a shelf."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from concurrent.futures import ThreadPoolExecutor

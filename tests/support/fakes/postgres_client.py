@@ -1,7 +1,5 @@
 """Writes and reads the messages of PostgreSQL's protocol as a client does, independently of the door's own code."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Sequence
 

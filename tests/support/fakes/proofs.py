@@ -1,7 +1,5 @@
 """Ties a test to the alert rules that it fires and resolves. `test_table.py` looks that no rule is left out."""
 
-from __future__ import annotations
-
 import functools
 import inspect
 from collections.abc import Callable

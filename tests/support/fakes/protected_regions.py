@@ -1,7 +1,5 @@
 """The control of regions without a network: accounts travel only when a test says so."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A real tinyproxy, at which alone the name HOST resolves. Its upstream leads every name to 127.0.0.1."""
 
-from __future__ import annotations
-
 import select
 import shutil
 import socket

@@ -1,7 +1,5 @@
 """Hosts in one process: real loops and cores, twins for log, machine and network."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Coroutine, Iterable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A federation in one process: regions of one node each, with the parts and workers that a daemon gives them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager

@@ -1,7 +1,5 @@
 """Stores revoked keys as release 1.4 does."""
 
-from __future__ import annotations
-
 import json
 
 from dwd.api.admin import deleted_keys

@@ -1,7 +1,5 @@
 """The REST API over objects in memory on a free port, with tokens in memory, and a client for it."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncIterator, Iterable, Mapping

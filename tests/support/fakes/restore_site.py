@@ -1,7 +1,5 @@
 """A node that backs up and restores, with short ways to write and to look."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -4,8 +4,6 @@ It has no S3 behaviour of its own. Each test module cites the sources of the ans
 Source: AWS S3 API Reference, "Error responses", for the document that `error` makes.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field

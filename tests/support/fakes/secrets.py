@@ -1,7 +1,5 @@
 """Secrets to plant where they must not come out."""
 
-from __future__ import annotations
-
 from dwd.features.backup.repository.identities import Identity
 from dwd.net.keys.access_keys import new_access_key
 from dwd.net.keys.api_tokens import new_api_token

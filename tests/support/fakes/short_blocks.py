@@ -1,7 +1,5 @@
 """Has uploads write short blocks, as they do when the memory for partial blocks is used up."""
 
-from __future__ import annotations
-
 import os
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """Local servers that play the sinks of the audit trail. `taken` holds the events that each has accepted."""
 
-from __future__ import annotations
-
 import json
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """A file system of the operating system that has only so much room: what a small device is, without one."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

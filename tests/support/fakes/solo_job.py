@@ -1,7 +1,5 @@
 """A job under a lease that nobody contests: for tests of one kind's steps, without a cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from dwd.base.ids import GroupId, JobId, LogIndex, Stamp

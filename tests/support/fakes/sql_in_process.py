@@ -1,7 +1,5 @@
 """Runs a statement over files in this process, with the worker's own guard, binding and errors but without a fork."""
 
-from __future__ import annotations
-
 import fnmatch
 from collections.abc import Mapping
 from typing import Any, NoReturn, cast

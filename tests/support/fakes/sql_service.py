@@ -1,7 +1,5 @@
 """The service of queries on a scripted engine, with its trail and its control in memory."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import AsyncGenerator, AsyncIterator, Callable

@@ -1,7 +1,5 @@
 """Runs statements through real worker processes, over sources in memory."""
 
-from __future__ import annotations
-
 import asyncio
 import fnmatch
 import json

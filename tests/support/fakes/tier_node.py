@@ -1,7 +1,5 @@
 """A node with devices whose storage class GLACIER is kept on a remote: all real but the remote, which is in memory."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """A time-stamping authority on loopback, whose answers `openssl ts` makes."""
 
-from __future__ import annotations
-
 import subprocess
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Two clusters in memory and what transfers between them are made of. `there` is the remote's side, and may be odd."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from dataclasses import replace

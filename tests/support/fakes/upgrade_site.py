@@ -4,8 +4,6 @@ A switch really ends the runner on that node, and a daemon of 1.0 has none. The 
 nodes are away than an upgrade may take.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress

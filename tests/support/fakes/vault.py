@@ -1,7 +1,5 @@
 """A local server that plays Vault's transit engine, without encrypting anything."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -5,8 +5,6 @@ Sources: PagerDuty's OpenAPI document of the Events API v2; OpsGenie's "Alert AP
 the schema of Adaptive Cards 1.4; Discord's "Execute Webhook" and "Embed Limits"; docs/monitoring.md#alerting-design.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 Schema = dict[str, Any]

@@ -5,8 +5,6 @@ Each names the documents that it follows. What it calls assumed is in none of th
 proxies. The texts of refusals are made up, because dwd only quotes them.
 """
 
-from __future__ import annotations
-
 import hmac
 import json
 import socket

@@ -3,8 +3,6 @@
 The listener accepts a real socket, but the bytes never enter it: no buffer of the kernel decides how they are cut.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import select

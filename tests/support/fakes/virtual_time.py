@@ -5,8 +5,6 @@ itself, `work_seconds()` later. Each callback may belong to a `Life`, by the con
 is over nothing of it runs any more, as if its process had been killed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import heapq

@@ -1,7 +1,5 @@
 """Waiting for what has no event of its own: a condition with a deadline, never a time that should be enough."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

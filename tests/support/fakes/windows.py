@@ -1,7 +1,5 @@
 """Flow control of gRPC that does not depend on the machine."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.net.rpc import options

@@ -1,7 +1,5 @@
 """A fixture that evaluates alert rules."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import closing
 from pathlib import Path

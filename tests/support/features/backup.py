@@ -1,7 +1,5 @@
 """Prepares backup targets, objects and restores."""
 
-from __future__ import annotations
-
 import os
 from contextlib import asynccontextmanager
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """What the tests of classification do to the bucket "bkt"."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

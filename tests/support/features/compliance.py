@@ -1,7 +1,5 @@
 """Samples for compliance checks, retention and disposal."""
 
-from __future__ import annotations
-
 from dwd.base.formats.compliance import CheckFinding, Scope, State
 from dwd.base.ids import DeviceId
 from tests.support.fakes.meta_nodes import soon

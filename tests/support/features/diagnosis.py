@@ -1,7 +1,5 @@
 """The facts that make each check of `dwctl doctor` fail."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A cluster that runs a sample drill."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path

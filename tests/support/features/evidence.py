@@ -1,7 +1,5 @@
 """Sample audit exports, compliance reports and evidence packages."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Mapping, Sequence
 from pathlib import Path
 

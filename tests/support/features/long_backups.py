@@ -1,7 +1,5 @@
 """A node whose backups take many small steps, and a model of the objects that they must contain."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from contextlib import asynccontextmanager
 

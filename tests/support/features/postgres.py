@@ -1,7 +1,5 @@
 """Clients of the PostgreSQL dialect and protocol that need no socket."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any

@@ -1,7 +1,5 @@
 """Splits and merges shards during backups and restores."""
 
-from __future__ import annotations
-
 import asyncio
 
 from dwd.base.ids import GroupId, JobId

@@ -1,7 +1,5 @@
 """Leaves restores unfinished or with a loss, and asks what clients then see."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Awaitable

@@ -1,7 +1,5 @@
 """A new cluster whose restores are cut into slices of a few versions, for other nodes in the same process."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from contextlib import asynccontextmanager

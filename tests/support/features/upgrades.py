@@ -1,7 +1,5 @@
 """Runs upgrades in virtual time, and checks how they end."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable, Coroutine
 from dataclasses import replace

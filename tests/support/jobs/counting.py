@@ -1,7 +1,5 @@
 """A kind of job whose every effect is seen: each step does `each` pieces, one a report, in control and in a shard."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 
 from dwd.base.ids import GroupId

@@ -6,8 +6,6 @@ and each harm, from the same seed. Every run must end in the wanted state, end o
 lease may take effect after one of its successor's.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field

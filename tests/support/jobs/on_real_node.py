@@ -4,8 +4,6 @@
 kills in turn. After each, a new lease goes on from nothing but the job's row.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextvars import ContextVar

@@ -1,7 +1,5 @@
 """Stores objects in one shard, and changes the storage classes of their blocks."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from dwd.base.blocks import StoredBlock

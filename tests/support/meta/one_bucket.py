@@ -1,7 +1,5 @@
 """One simulated node with one bucket, whose shards can be split and merged."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
 from pathlib import Path

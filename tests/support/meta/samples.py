@@ -1,7 +1,5 @@
 """Generates commands and other metadata values."""
 
-from __future__ import annotations
-
 import dataclasses
 import itertools
 import types

@@ -1,7 +1,5 @@
 """A metadata client over several shards."""
 
-from __future__ import annotations
-
 from itertools import product
 from pathlib import Path
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Says what bounds the rows of the state machines' statements that have no effective LIMIT."""
 
-from __future__ import annotations
-
 from tests.support.sql_plans import Loop
 
 _ONE_ROW = (

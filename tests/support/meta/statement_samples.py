@@ -1,7 +1,5 @@
 """Gives sample values for the parts of the state machines' SQL that depend on a request or a caller."""
 
-from __future__ import annotations
-
 from dwd.meta.core.control import keys, quotas
 from dwd.meta.core.control import read as control_read
 from dwd.meta.core.migrations.catalogue import MIGRATIONS

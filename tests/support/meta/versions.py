@@ -1,7 +1,5 @@
 """Writes, locks and deletes object versions in one shard."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

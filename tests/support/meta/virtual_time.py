@@ -1,7 +1,5 @@
 """Runs a scenario of shard jobs in virtual time."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine
 from functools import wraps
 from typing import Any

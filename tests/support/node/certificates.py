@@ -1,7 +1,5 @@
 """A node whose certificate renewal is under test."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from pathlib import Path

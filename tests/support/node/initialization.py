@@ -1,7 +1,5 @@
 """Runs `dwd init`."""
 
-from __future__ import annotations
-
 from dwd.node.config.settings import Settings
 from dwd.node.setup.initialise import Initialised, initialise
 from dwd.runtime.clock import SystemClock, SystemRng

@@ -1,7 +1,5 @@
 """The members and the admin context of a quorum recovery."""
 
-from __future__ import annotations
-
 from functools import partial
 from types import SimpleNamespace
 from typing import Any

@@ -1,7 +1,5 @@
 """Rows of control as tests of a node want them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from dwd.base.ids import ClusterId, DeviceId, NodeId, ShardEpoch, Stamp

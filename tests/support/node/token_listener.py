@@ -1,7 +1,5 @@
 """A gRPC server that accepts API tokens."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import grpc

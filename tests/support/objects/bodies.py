@@ -1,7 +1,5 @@
 """Bodies that arrive in pieces and break off when told to."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator
 from dataclasses import dataclass

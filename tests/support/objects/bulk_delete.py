@@ -1,7 +1,5 @@
 """A bucket that spans two shards, for bulk deletes."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId

@@ -1,7 +1,5 @@
 """Injects faults into uploads, gateways and imports."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import replace
 from enum import Enum

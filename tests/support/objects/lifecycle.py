@@ -1,7 +1,5 @@
 """Applies lifecycle rules to a bucket at a later date."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path

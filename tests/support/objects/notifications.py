@@ -1,7 +1,5 @@
 """A webhook, and the workers that notify it."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Writes objects that share blocks, and moves those blocks."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Names the steps in which a sole voter hands its vote to its mirror, so that tests can cause a fault at each."""
 
-from __future__ import annotations
-
 from dwd.raft.core.state import VoteStage
 from dwd.raft.core.types import Role
 

@@ -1,7 +1,5 @@
 """What the Raft log must hold after any prefix of what was submitted to it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 

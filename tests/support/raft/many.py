@@ -1,7 +1,5 @@
 """All cores of one group in one process, in lockstep: messages and writes take no time, only ticks do."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """A single leader that has a learner, and waits for it if it is the only voter."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.raft.core.types import Role

@@ -1,7 +1,5 @@
 """Messages and effects as one line of text each."""
 
-from __future__ import annotations
-
 from typing import assert_never
 
 from dwd.raft.core.configuration_codec import decode_configuration

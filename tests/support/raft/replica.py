@@ -1,7 +1,5 @@
 """One replica with a disk, a state machine and a shell that can be slow, crash and forget what was not synced."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace

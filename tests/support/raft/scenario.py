@@ -32,8 +32,6 @@
 Written anew by `pytest tests/datadriven --rewrite` (or DWD_REWRITE=1), then reviewed as a diff.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator
 from dataclasses import dataclass, replace

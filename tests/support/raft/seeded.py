@@ -1,7 +1,5 @@
 """A small seeded generator (SplitMix64; Steele et al. 2014): the same on every Python version."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 _MASK = (1 << 64) - 1

@@ -5,8 +5,6 @@ acknowledged writes stay, that reads are linearizable, that stamps rise. At the 
 agree and go on: liveness.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass, field, replace
 

@@ -1,7 +1,5 @@
 """One node of the core under a test's hands: its peers are what the test sends."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.base.clock import Clock

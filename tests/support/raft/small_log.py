@@ -1,7 +1,5 @@
 """Builds and replays a small Raft log."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from dwd.base.ids import GroupId, LogIndex, ReplicaId, Term

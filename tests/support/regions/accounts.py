@@ -1,7 +1,5 @@
 """Changes accounts in a federation, and heals its links."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.meta.core.control import commands as c

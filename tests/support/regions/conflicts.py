@@ -1,7 +1,5 @@
 """Causes write conflicts among three regions."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Locks and drops the copies of a bucket in one region."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from dwd.meta.core.shard.commands import LockVersion

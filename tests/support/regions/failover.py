@@ -1,7 +1,5 @@
 """Runs failovers and other changes of a federation's configuration."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Two regions, one of which can start with outdated disks."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Configures replicated buckets, and holds their replication back."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager

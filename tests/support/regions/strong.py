@@ -1,7 +1,5 @@
 """A strongly consistent bucket in two regions with a witness."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """An S3 gateway with several users."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass

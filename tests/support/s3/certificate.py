@@ -1,7 +1,5 @@
 """A certificate for 127.0.0.1, made on the spot."""
 
-from __future__ import annotations
-
 import datetime as dt
 import ipaddress
 from pathlib import Path

@@ -4,8 +4,6 @@ Source: Backblaze "S3 Put Object" and "S3 Delete Objects"; Cloudflare "R2 S3 API
 Wasabi's RequestRateLimitExceeded; AWS "Error responses".
 """
 
-from __future__ import annotations
-
 import http.client
 import itertools
 import threading

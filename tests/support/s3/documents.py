@@ -1,7 +1,5 @@
 """What the documents of answers say."""
 
-from __future__ import annotations
-
 from lxml import etree
 
 from tests.support.fakes.gateway import Answer

@@ -1,7 +1,5 @@
 """Builds, signs and posts upload forms."""
 
-from __future__ import annotations
-
 import base64
 import hmac
 import json

@@ -1,7 +1,5 @@
 """An object service whose requests a test can hold."""
 
-from __future__ import annotations
-
 import asyncio
 
 from dwd.objects.access.actions import Action

@@ -1,7 +1,5 @@
 """Builds lifecycle configurations in XML."""
 
-from __future__ import annotations
-
 FILTERS = (
     "<Filter></Filter>",
     "<Filter><Prefix></Prefix></Filter>",

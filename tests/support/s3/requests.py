@@ -1,7 +1,5 @@
 """Builds S3 requests, and reads their errors."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Responses of another S3 server."""
 
-from __future__ import annotations
-
 from dwd.objects.values import CompletedPart
 from tests.contract.remote_bucket_contract import md5, pattern
 from tests.support.fakes.scripted_server import MODIFIED, Scripted

@@ -3,8 +3,6 @@
 A program is taken from PATH, or else from the environment that `make s3` makes.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

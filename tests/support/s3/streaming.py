@@ -4,8 +4,6 @@ it over plain HTTP and boto3 does not. The request's own signature is botocore's
 Source: AWS "Signature calculations: transferring payload in multiple chunks", "... with trailing checksums".
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import hmac

@@ -1,7 +1,5 @@
 """The APIs load their code at the first request that needs it."""
 
-from __future__ import annotations
-
 import asyncio
 import pkgutil
 import re

@@ -1,7 +1,5 @@
 """Keys where AWS tools keep them."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.base.aws_profile import keys_in_environment, keys_in_profile

@@ -1,7 +1,5 @@
 """The pauses of an exponential back-off."""
 
-from __future__ import annotations
-
 from dwd.base import backoff
 
 

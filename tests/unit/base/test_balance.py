@@ -1,7 +1,5 @@
 """Who is asked first, by each strategy: how choices spread over many of them."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

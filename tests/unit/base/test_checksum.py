@@ -1,7 +1,5 @@
 """Every way to compute a CRC32C gives the value of google-crc32c."""
 
-from __future__ import annotations
-
 import hashlib
 
 import google_crc32c

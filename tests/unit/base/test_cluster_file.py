@@ -1,7 +1,5 @@
 """Reading cluster files: encodings, folders, secrets, and the line of each mistake."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

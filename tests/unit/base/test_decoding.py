@@ -1,7 +1,5 @@
 """Text in any Unicode encoding is read alike, and a code page only if it is stated."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.base.decoding import UndecodableText, decode_chunks

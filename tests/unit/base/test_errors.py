@@ -1,7 +1,5 @@
 """The error tree, its trip over the wire and its exit codes."""
 
-from __future__ import annotations
-
 import inspect
 import json
 import pickle

@@ -1,7 +1,5 @@
 """The escapers for people, shells and spreadsheets."""
 
-from __future__ import annotations
-
 import csv
 import io
 import json

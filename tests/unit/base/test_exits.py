@@ -1,7 +1,5 @@
 """How commands tell an error to people."""
 
-from __future__ import annotations
-
 from dwd.base.errors import DwError
 from dwd.base.exits import report
 

@@ -1,7 +1,5 @@
 """`frozen` makes classes that behave like the standard library's frozen dataclasses."""
 
-from __future__ import annotations
-
 import copy
 import gc
 import inspect
@@ -159,3 +157,13 @@ def test_every_class_of_the_product_is_declared_rightly() -> None:
             assert list(parameters)[1:] == [spec.name for spec in specs], kind
             required = [spec.name for spec in specs if spec.default is spec.default_factory is MISSING]
             assert [name for name, one in parameters.items() if one.default is one.empty][1:] == required, kind
+
+
+def test_field_may_name_its_own_class_and_annotations_may_be_text():
+    @frozen
+    class Link:
+        limit: "ClassVar[int]" = 9  # noqa: UP037
+        following: Link | None = None
+
+    assert [spec.name for spec in fields(Link)] == ["following"]
+    assert Link(following=Link()).following.limit == 9

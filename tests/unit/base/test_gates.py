@@ -1,7 +1,5 @@
 """Every version gate takes its number from the table."""
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Numbers as text, judged by their value."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

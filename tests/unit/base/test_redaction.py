@@ -1,7 +1,5 @@
 """Secrets of every kind that dwd makes or is given are taken out of text, and the rest stays."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """The commands refuse an interpreter or dependency that cannot work, and the bounds in pyproject.toml are true."""
 
-from __future__ import annotations
-
 import ast
 import os
 import re

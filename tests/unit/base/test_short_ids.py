@@ -1,7 +1,5 @@
 """Ids as people type them."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.base.errors import InvalidArgument, NotFound

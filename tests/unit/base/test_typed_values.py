@@ -1,7 +1,5 @@
 """The grammar of docs/scripting.md#values-and-files, and what is stored of it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

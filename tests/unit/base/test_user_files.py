@@ -1,7 +1,5 @@
 """Files as Notepad and PowerShell write them."""
 
-from __future__ import annotations
-
 import ast
 import io
 from pathlib import Path

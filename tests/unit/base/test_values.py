@@ -1,7 +1,5 @@
 """Ids, stamps, sizes, durations, placement bits: written and read back."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 import pytest

@@ -1,7 +1,5 @@
 """The circuit breaker of a device: every way from one state to another."""
 
-from __future__ import annotations
-
 from dwd.base.ids import DeviceId
 from dwd.blocks.core.breaker import FAILURES_MAX, OPEN_SECONDS, Breaker, BreakerState
 from dwd.blocks.latency import Latencies

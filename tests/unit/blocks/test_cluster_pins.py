@@ -1,7 +1,5 @@
 """How long garbage collection waits for nodes that do not report their pins."""
 
-from __future__ import annotations
-
 from unittest.mock import AsyncMock, Mock
 
 import pytest

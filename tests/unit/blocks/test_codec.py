@@ -1,7 +1,5 @@
 """Both ways of computing agree, any buffer is taken, ranges name what they cover. Erasures: test_erasures."""
 
-from __future__ import annotations
-
 import os
 from random import Random  # noqa: TID251 - seeded, in a test
 

@@ -3,8 +3,6 @@
 What takes more than seconds (`campaign`) is sampled here.
 """
 
-from __future__ import annotations
-
 import random  # noqa: TID251 - seeded, in a test
 from collections.abc import Iterator
 from itertools import combinations

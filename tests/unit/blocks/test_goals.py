@@ -1,7 +1,5 @@
 """A survival goal decides which profile `auto` chooses, and where fragments may land."""
 
-from __future__ import annotations
-
 import os
 from collections import Counter
 from dataclasses import replace

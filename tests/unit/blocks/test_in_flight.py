@@ -1,7 +1,5 @@
 """A request that fails leaves no reference cycle: the daemon collects those rarely, and they hold megabytes."""
 
-from __future__ import annotations
-
 import asyncio
 import weakref
 from array import array

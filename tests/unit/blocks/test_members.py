@@ -1,7 +1,5 @@
 """Members of a bundle on real devices."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 from unittest.mock import patch

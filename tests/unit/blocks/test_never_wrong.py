@@ -1,7 +1,5 @@
 """Real devices, a real reader, and fragments that lie: whatever is damaged, what is read is right or refused."""
 
-from __future__ import annotations
-
 import random  # noqa: TID251 - seeded, in a test
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What reads leave behind, and how they treat sources that are busy or unknown."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """A device that answers slowly but does not fail: what reads cost then. In virtual time, from a seed."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Six nodes in one process: what is written is read back whatever two of them do."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from dataclasses import replace

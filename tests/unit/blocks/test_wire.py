@@ -1,7 +1,5 @@
 """Fragments over real gRPC under mutual TLS between two nodes of one process."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import select

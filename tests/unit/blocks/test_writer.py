@@ -1,7 +1,5 @@
 """Where the fragments of one block end up when destinations are slow, silent or gone."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections import Counter

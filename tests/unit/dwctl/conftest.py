@@ -1,7 +1,5 @@
 """dwctl run in this process, with a home of its own and a node that answers what the test says."""
 
-from __future__ import annotations
-
 import io
 import json
 import sys

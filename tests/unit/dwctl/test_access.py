@@ -1,7 +1,5 @@
 """dwctl access: what it asks and prints."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from dwd.pb.admin.v1 import access_pb2 as pb

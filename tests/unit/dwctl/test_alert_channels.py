@@ -1,7 +1,5 @@
 """dwctl alert channels, and dwctl alert test."""
 
-from __future__ import annotations
-
 import io
 import sys
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """dwctl alert: what its verbs ask, and what they print."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

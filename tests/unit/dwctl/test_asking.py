@@ -1,7 +1,5 @@
 """Which verbs ask before they change something, and what happens where nobody can be asked."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any

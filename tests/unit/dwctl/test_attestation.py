@@ -1,7 +1,5 @@
 """dwctl compliance controls, report, evidence, verify and review, and dwctl incident."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import asdict

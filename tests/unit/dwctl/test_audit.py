@@ -1,7 +1,5 @@
 """dwctl audit: pages, following, files, and what makes a verification fail."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator
 from pathlib import Path

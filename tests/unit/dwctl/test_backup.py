@@ -1,7 +1,5 @@
 """What dwctl backup prints."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from dwd.pb.admin.v1 import repositories_pb2 as pb

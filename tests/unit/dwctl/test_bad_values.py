@@ -1,7 +1,5 @@
 """Every parameter of every verb is given values that it cannot use, and none ends in a traceback."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

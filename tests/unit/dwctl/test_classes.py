@@ -1,7 +1,5 @@
 """dwctl compliance: classes, what they keep, disposal and cryptography."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

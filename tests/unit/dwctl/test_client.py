@@ -1,7 +1,5 @@
 """What dwctl makes of a call that failed, and of nodes that do not answer."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """What holds for every verb, because the command line around the verbs does it."""
 
-from __future__ import annotations
-
 import csv
 import io
 import json

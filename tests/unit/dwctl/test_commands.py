@@ -1,7 +1,5 @@
 """What commands print and how they exit, for people, pipes and scripts."""
 
-from __future__ import annotations
-
 import io
 import json
 import os

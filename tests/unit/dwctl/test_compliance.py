@@ -1,7 +1,5 @@
 """dwctl compliance: frameworks, keys, grants and emergency access."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from dwd.pb.admin.v1 import compliance_pb2 as pb

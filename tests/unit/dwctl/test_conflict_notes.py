@@ -1,7 +1,5 @@
 """What dwctl geo conflict warns of."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """dwctl console: the link, as the browser will reach it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from dwd.pb.admin.v1 import console_pb2 as pb

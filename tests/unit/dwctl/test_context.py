@@ -1,7 +1,5 @@
 """Which cluster a command talks to."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from dataclasses import replace

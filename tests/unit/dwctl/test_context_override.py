@@ -1,7 +1,5 @@
 """DWCTL_CLUSTER wins over the current context, and dwctl says so."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The development cluster's plan, ports and processes, with programs that only wait in place of daemons."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

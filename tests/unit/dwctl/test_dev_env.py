@@ -1,7 +1,5 @@
 """dwctl dev env: which cluster's key it prints, and that a shell reads it as it was meant."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Callable

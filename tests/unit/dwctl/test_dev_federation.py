@@ -1,7 +1,5 @@
 """The plan of a development federation, and its real relay between sockets that stand for daemons."""
 
-from __future__ import annotations
-
 import json
 import socket
 from collections.abc import Callable, Iterator

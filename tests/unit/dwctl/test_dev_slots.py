@@ -1,7 +1,5 @@
 """Development clusters under supervisors, as far as no process is needed."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """dwctl device and scrub: what is asked of the node, what is printed, exit codes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """dwctl doctor and dwctl debug."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import tarfile

@@ -1,7 +1,5 @@
 """Which of several nodes dwctl talks to when some are dead."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """dwctl drill, with reports as nodes make them."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Growth is measured from the first recorded sizes, of which only the largest buckets' have their own series."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

@@ -1,7 +1,5 @@
 """dwctl events: pages, conditions, chains, and following while nodes go away."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """dwctl failover history: it shows what is known of the data at risk, and no more."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

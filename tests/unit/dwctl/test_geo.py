@@ -1,7 +1,5 @@
 """`dwctl geo`, answered by the real service of a federation in this process."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """dwctl geo bucket."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from dwd.pb.admin.v1 import bucket_regions_pb2 as pb

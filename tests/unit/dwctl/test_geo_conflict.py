@@ -1,7 +1,5 @@
 """dwctl geo conflict, against a node that answers as each test says."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from dwd.base.errors import Conflict

@@ -1,7 +1,5 @@
 """`dwctl help` shows the manual, and `dwd` and `dwctl` lay out their help alike."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Verbs that start jobs, and dwctl job: what is printed, what is asked of the node, exit codes."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from typing import Any

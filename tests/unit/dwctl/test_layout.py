@@ -1,7 +1,5 @@
 """dwctl layout: what is asked of a node, how answers look, which exit codes refusals have."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

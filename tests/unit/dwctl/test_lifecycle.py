@@ -1,7 +1,5 @@
 """dwctl lifecycle: rules and what comes of them, in words."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from dwd.pb.admin.v1 import lifecycle_pb2 as pb

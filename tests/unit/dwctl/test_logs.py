@@ -1,7 +1,5 @@
 """`dwctl logs` fails if a node has dropped lines that the operator asks for."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwctl.credentials import now_unix_ms

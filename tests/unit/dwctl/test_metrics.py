@@ -1,7 +1,5 @@
 """dwctl metrics, and dwctl top --since."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

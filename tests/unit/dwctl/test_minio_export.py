@@ -1,7 +1,5 @@
 """Reading MinIO's exports, and rewriting its policies. tests/integration/test_minio.py compares with the real one."""
 
-from __future__ import annotations
-
 import json
 import zipfile
 from pathlib import Path

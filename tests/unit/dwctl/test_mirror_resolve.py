@@ -1,7 +1,5 @@
 """`dwctl bucket resolve --keep source` empties a target only if the mirror waits for that decision."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

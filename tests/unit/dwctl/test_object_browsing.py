@@ -1,7 +1,5 @@
 """dwctl object locate, versions, restore and share."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from dwd.pb.admin.v1 import browsing_pb2

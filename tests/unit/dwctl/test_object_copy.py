@@ -1,7 +1,5 @@
 """`dwctl object cp` against the real Bulk service in this process, and the verbs that delete in bulk."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import io

@@ -1,7 +1,5 @@
 """dwctl operator: keys made here, contexts written whole, certificates renewed by themselves."""
 
-from __future__ import annotations
-
 import json
 import os
 import stat

@@ -2,8 +2,6 @@
 real listeners.
 """
 
-from __future__ import annotations
-
 import json
 import socket
 import ssl

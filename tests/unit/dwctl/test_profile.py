@@ -1,7 +1,5 @@
 """dwctl profile, and what bucket verbs say of profiles."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

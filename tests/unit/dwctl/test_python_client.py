@@ -1,7 +1,5 @@
 """The Python client, over real gRPC to a server that answers as the test says."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Iterator

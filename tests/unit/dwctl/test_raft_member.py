@@ -1,7 +1,5 @@
 """Membership, leadership and compaction from the command line: what is asked for, waited for, and said."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

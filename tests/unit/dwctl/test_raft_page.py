@@ -1,7 +1,5 @@
 """The groups as people and pipes see them: few whole, many as a list, troubles first."""
 
-from __future__ import annotations
-
 import io
 from collections.abc import Callable
 

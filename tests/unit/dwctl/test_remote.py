@@ -1,7 +1,5 @@
 """dwctl remote: keys are found where they are, and never printed."""
 
-from __future__ import annotations
-
 import io
 import sys
 from collections.abc import Callable

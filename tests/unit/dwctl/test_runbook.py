@@ -1,7 +1,5 @@
 """dwctl runbook, where no cluster is."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from unittest.mock import Mock

@@ -1,7 +1,5 @@
 """dwctl security scan, and the verbs of the database."""
 
-from __future__ import annotations
-
 import json
 import zipfile
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """What a script learns when a plan is stale, another operator came first, time runs out, or a node goes away."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator
 from pathlib import Path

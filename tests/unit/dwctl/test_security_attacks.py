@@ -1,7 +1,5 @@
 """dwctl security: findings, lockouts and the allow-list."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from dwd.pb.admin.v1 import monitor_pb2 as pb

@@ -1,7 +1,5 @@
 """The commands that stand for a setting, such as dwctl scrub period."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

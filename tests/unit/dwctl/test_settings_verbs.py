@@ -1,7 +1,5 @@
 """dwctl settings and dwctl cluster tier."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

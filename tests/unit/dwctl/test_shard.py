@@ -1,7 +1,5 @@
 """dwctl shard: what it shows, and which jobs and settings it asks for."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

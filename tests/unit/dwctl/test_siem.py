@@ -1,7 +1,5 @@
 """dwctl security siem, and dwctl bucket set --audit."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """dwctl slo."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """dwctl sql, against a node that answers with samples."""
 
-from __future__ import annotations
-
 import importlib
 import io
 import json

@@ -1,7 +1,5 @@
 """dwctl sql table."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from dwd.pb.admin.v1 import sql_views_pb2 as pb

@@ -1,7 +1,5 @@
 """The status as people read it on narrow, short and wide terminals, and through a pipe."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from io import StringIO
 

@@ -1,7 +1,5 @@
 """dwctl on terminals that are narrow, resized or without colours; interrupted; and in a pipe that closes."""
 
-from __future__ import annotations
-
 import io
 import os
 import pty

@@ -1,7 +1,5 @@
 """dwctl token: scopes as people write them, secrets shown once."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """dwctl top: rates from counters, keys, and pages of any size."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

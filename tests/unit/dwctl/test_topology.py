@@ -1,7 +1,5 @@
 """The verbs of topology, maintenance, goals and failover inside a region."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from pathlib import Path

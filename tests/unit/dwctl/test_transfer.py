@@ -1,7 +1,5 @@
 """dwctl bucket import and mirror: which job they ask for, and what they refuse."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """The operator's side takes over whom to trust, and loses nobody it still needs."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """dwctl upgrade, also where only some nodes know upgrades, or none."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Any

@@ -1,7 +1,5 @@
 """dwctl upgrade regions."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from dwd.features.upgrade.regions.core.spec import parse_rollout_spec

@@ -1,7 +1,5 @@
 """What users chose stays text on a terminal and in a spreadsheet, and is exact for programs."""
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """dwctl validate: fields explained and values judged."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A list of versions reads alike however it was saved, and a bad one is refused with its line."""
 
-from __future__ import annotations
-
 import json
 import tracemalloc
 

@@ -1,7 +1,5 @@
 """dwctl wait: which answers make a condition hold, and what a script learns from the exit code."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from types import SimpleNamespace
 

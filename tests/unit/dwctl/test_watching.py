@@ -1,7 +1,5 @@
 """--watch outlives the node that it asks."""
 
-from __future__ import annotations
-
 import io
 from collections.abc import Iterator
 from contextlib import contextmanager

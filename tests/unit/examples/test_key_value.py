@@ -1,7 +1,5 @@
 """The example that uses Raft alone: what was confirmed survives the leader's death and a restart of everything."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from examples.key_value import Store

@@ -1,7 +1,5 @@
 """The example that uses the block store alone: two folders may go, three may not."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Pruned secrets are kept for a limited time, and only for their former server."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from dwd.api.admin.kinds.remotes import RemoteEntry, RemoteHandler

@@ -1,7 +1,5 @@
 """A value in a cluster file is spelled like the argument of its single command, and its errors speak of the file."""
 
-from __future__ import annotations
-
 from typing import Any
 from unittest.mock import Mock
 

@@ -1,7 +1,5 @@
 """The time that the alert BucketEmptied offers for an undo."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.features.trash.core.emptying import find_start_ms

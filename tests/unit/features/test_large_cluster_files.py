@@ -1,7 +1,5 @@
 """Configurations and plans that are larger than one message."""
 
-from __future__ import annotations
-
 import zlib
 
 import pytest

@@ -1,7 +1,5 @@
 """A standby is not ready unless all its nodes serve clients alike."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

@@ -1,7 +1,5 @@
 """A standby reports the parts of its own protection that do not work."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from types import SimpleNamespace
 from unittest.mock import Mock

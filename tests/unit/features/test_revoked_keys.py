@@ -1,7 +1,5 @@
 """A key that was revoked or disabled does not work again after an apply, a crash or a restart."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator
 from hashlib import sha256

@@ -1,7 +1,5 @@
 """A purge is followed by an erasure, and leaves nothing in the metadata's database."""
 
-from __future__ import annotations
-
 import os
 from contextlib import closing
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Listing, restoring and purging the trash, on real metadata in one process."""
 
-from __future__ import annotations
-
 import asyncio
 import random  # noqa: TID251 - seeded
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The trash gives way and emptied buckets are reported, on real shards with a modeled disk."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import AsyncIterator, Sequence

@@ -1,7 +1,5 @@
 """The job bucket.undo, and the writers that it relies on, on real metadata in one process."""
 
-from __future__ import annotations
-
 import random  # noqa: TID251 - seeded
 from dataclasses import replace
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """`dwctl du` shows no counts that an upgrade has yet to complete, and no bucket outside an operator's scope."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
 

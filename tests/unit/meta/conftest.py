@@ -1,7 +1,5 @@
 """Groups on real databases in temporary directories."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

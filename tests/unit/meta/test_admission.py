@@ -1,7 +1,5 @@
 """What may go into a group's log, and what is refused while it still can be."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

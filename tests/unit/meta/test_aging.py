@@ -1,7 +1,5 @@
 """Versions by age, held to a full listing; and their expiry, which looks once more before anything goes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """API tokens in control: what makes, keeps and revokes them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """The state machine of the audit trail, without Raft."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Iterator

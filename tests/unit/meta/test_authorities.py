@@ -1,7 +1,5 @@
 """The authorities beside the one that signs: staged, switched to, dropped; and the version that brings their table."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

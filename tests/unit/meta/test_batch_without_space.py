@@ -1,7 +1,5 @@
 """On a full disk, a failed batch of entries gives back the space that it took, and the WAL can be emptied."""
 
-from __future__ import annotations
-
 import errno
 import math
 import os

@@ -1,7 +1,5 @@
 """Storage classes of blocks: kept beside them, and changed for objects whose blocks nobody shares."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path

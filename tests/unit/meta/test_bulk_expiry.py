@@ -1,7 +1,5 @@
 """Expiring objects together leaves the same tables as expiring them one by one, which earlier releases do."""
 
-from __future__ import annotations
-
 import shutil
 from contextlib import closing
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The view names the buckets, users and keys that changed, and reads only those to keep its lists current."""
 
-from __future__ import annotations
-
 from operator import is_
 from types import SimpleNamespace
 

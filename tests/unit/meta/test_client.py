@@ -1,7 +1,5 @@
 """Clients over real hosts, databases and state machines in one process; only log and network are twins."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Bytes of commands, questions, answers, outcomes."""
 
-from __future__ import annotations
-
 import typing
 from typing import Any
 

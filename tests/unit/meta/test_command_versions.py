@@ -1,7 +1,5 @@
 """Commands that came later say which version of their group they need."""
 
-from __future__ import annotations
-
 import typing
 
 import pytest

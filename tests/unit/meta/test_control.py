@@ -1,7 +1,5 @@
 """Commands of the control group."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

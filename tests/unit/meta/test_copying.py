@@ -1,7 +1,5 @@
 """Copies of databases that are being written."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from types import SimpleNamespace

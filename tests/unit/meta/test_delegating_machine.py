@@ -1,7 +1,5 @@
 """A shard that is delegated to a process, which dies at the worst moments, against one that is applied in place."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path

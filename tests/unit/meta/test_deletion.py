@@ -1,7 +1,5 @@
 """Deleting a bucket over a real control group and two real shards, step by step, with somebody always in between."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """The metadata disk: its reserve, the refusal of new objects, and giving space back."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Who is right at a checkpoint."""
 
-from __future__ import annotations
-
 from dwd.base.ids import NodeId, ReplicaId
 from dwd.meta.core.divergence import MemberReport, StateComparison, StateReport, compare_states
 

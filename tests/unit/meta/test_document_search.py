@@ -1,7 +1,5 @@
 """A search of bucket documents finds what a scan finds, and reads only the pages that can hold a match."""
 
-from __future__ import annotations
-
 import random  # noqa: TID251 - seeded, in a test
 import re
 

@@ -1,7 +1,5 @@
 """The history in control: what commands imply, causes, questions, bounds, and clocks that are wrong."""
 
-from __future__ import annotations
-
 import typing
 from collections.abc import Iterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The stream between nodes: real gRPC with real certificates, made-up groups behind it."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import AsyncIterator, Callable

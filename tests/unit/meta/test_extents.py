@@ -1,7 +1,5 @@
 """Extents: their two forms, and parts that name ranges of the blocks of other objects."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Databases on a disk whose failed sync loses what was written since the last one."""
 
-from __future__ import annotations
-
 import errno
 import os
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Whether a node's copy of control may be gone by: real hosts and databases in one process, a clock that tests move."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager, nullcontext

@@ -1,7 +1,5 @@
 """Which database is live after whatever a crash or a bad disk left of CURRENT and the generation directories."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """A node's databases as a gateway worker reads them."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Requests with idempotency keys: one effect, the same outcome, whatever command brings them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

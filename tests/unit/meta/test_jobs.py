@@ -1,7 +1,5 @@
 """Commands about jobs: every state and wish, leases and their epochs, bounds; fences in control and in shards."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path

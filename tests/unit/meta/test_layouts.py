@@ -1,7 +1,5 @@
 """Layouts in control: staged, applied by compare-and-swap, retired; and the fence that shards put up before that."""
 
-from __future__ import annotations
-
 import hashlib
 from dataclasses import replace
 from typing import Any

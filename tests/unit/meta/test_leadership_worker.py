@@ -1,7 +1,5 @@
 """When the leader of control has leaderships handed over, and when it leaves them where they are."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any

@@ -1,7 +1,5 @@
 """Which leaderships are handed over: the pure decision, at sizes from one group to a thousand."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping
 

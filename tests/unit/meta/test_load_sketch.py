@@ -1,7 +1,5 @@
 """The sketch of hot keys keeps its bounds, the sample is fair, and the meter counts what clients ask."""
 
-from __future__ import annotations
-
 from collections import Counter
 from statistics import median
 

@@ -1,7 +1,5 @@
 """A step costs the same however many versions a key has, and its pages still add up to the whole history."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The database under a group: positions, snapshots, generations, damage."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

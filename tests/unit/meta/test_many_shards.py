@@ -1,7 +1,5 @@
 """A client over two and three shards: what belongs where, and listings that nobody can tell from those of one shard."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from itertools import product

@@ -1,7 +1,5 @@
 """The pure decision about the next membership step."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """The membership worker over a made-up host: what it asks of nodes, and when it leaves them alone."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from itertools import pairwise

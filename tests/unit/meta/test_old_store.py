@@ -1,7 +1,5 @@
 """A store from before release 1.5 raises its groups by itself, and waits only for what can end."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from types import SimpleNamespace
 

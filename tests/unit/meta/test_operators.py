@@ -1,7 +1,5 @@
 """Operators in control: the upgrade that brings them, and what admits, renews and revokes them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

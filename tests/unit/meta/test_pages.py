@@ -1,7 +1,5 @@
 """Pages end before they outgrow a message between nodes, and the next one goes on where they ended."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Members that an operator chose: kept as text, changed by verbs, refused where the group would stop."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from types import SimpleNamespace
 from typing import Any

@@ -1,7 +1,5 @@
 """Prepared values are computed on demand, bounded, and never outlive a change."""
 
-from __future__ import annotations
-
 import sys
 from unittest.mock import Mock
 

@@ -1,7 +1,5 @@
 """The shards a cluster begins with."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from itertools import pairwise
 

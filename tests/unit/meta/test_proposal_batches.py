@@ -1,7 +1,5 @@
 """Batches of commands, from a worker's batcher to the log."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path

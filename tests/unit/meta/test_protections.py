@@ -1,7 +1,5 @@
 """Regions merge labels, retentions, holds and frameworks so that protection wins."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial

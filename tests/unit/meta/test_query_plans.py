@@ -5,8 +5,6 @@ buckets, so a range of an index is no better than a scan. If a test fails, rewri
 else bounds its rows, say what in `tests.support.meta.statement_bounds`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import ExitStack, closing

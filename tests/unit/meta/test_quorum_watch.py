@@ -1,7 +1,5 @@
 """A node that stops gives its requests up only when control has no quorum."""
 
-from __future__ import annotations
-
 from unittest.mock import AsyncMock
 
 import pytest

@@ -1,7 +1,5 @@
 """Quotas: kept in control, and held to by the shard at the moment of each write."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path

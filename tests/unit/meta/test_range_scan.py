@@ -1,7 +1,5 @@
 """Pages of columns, held to the listings of the same shards."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Several records and their events change in one command, or none does."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from unittest.mock import Mock

@@ -1,7 +1,5 @@
 """Other S3 servers in control: the table, who may forget one, whose keys they are."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

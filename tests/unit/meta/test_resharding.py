@@ -1,7 +1,5 @@
 """What becomes of a shard's rows in a split and a merge, seen through the object service. `tests.sim` adds faults."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import typing

@@ -1,7 +1,5 @@
 """The router alone: scripted local groups and peers, real time only for the pauses between attempts."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 from typing import Any

@@ -1,7 +1,5 @@
 """The scan of the metadata reads each large replica once a day, however often the node restarts."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from unittest.mock import Mock
 

@@ -1,7 +1,5 @@
 """The session table: once, bounded, forgotten by log position."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.base.errors import Conflict, DwError

@@ -1,7 +1,5 @@
 """Control keeps every change of settings as a version."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

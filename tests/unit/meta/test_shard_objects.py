@@ -1,7 +1,5 @@
 """Objects, blocks, collection of one shard."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A shard names the buckets that changed since an earlier answer, or says that it cannot."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path

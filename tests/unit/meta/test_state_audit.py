@@ -1,7 +1,5 @@
 """Replicas that differ are found, judged and mended, on real hosts and databases in one process."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import AsyncIterator

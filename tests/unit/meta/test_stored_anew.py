@@ -1,7 +1,5 @@
 """A block stored under another profile takes the place of the first: everybody who named that one finds it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

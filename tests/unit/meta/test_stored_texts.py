@@ -1,7 +1,5 @@
 """Texts that replicas store keep their bytes, and are reworded only when they are shown."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tallies in control: exact however batches repeat or cross, and bounded whatever clocks say."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import count, permutations
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The trash on real metadata, seen through the object service."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Multipart uploads of one shard."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

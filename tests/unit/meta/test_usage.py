@@ -1,7 +1,5 @@
 """The usage of buckets and folders agrees with what a listing shows, also across splits, merges and upgrades."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import asdict, replace
 from pathlib import Path

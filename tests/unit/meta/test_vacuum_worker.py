@@ -1,7 +1,5 @@
 """The vacuum worker resumes after a long read, and keeps the pauses of a group short."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 from unittest.mock import AsyncMock, Mock

@@ -1,7 +1,5 @@
 """When the leaders of groups raise their active version."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

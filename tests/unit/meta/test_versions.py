@@ -1,7 +1,5 @@
 """A group's active version: raised by a command of its log, the tables with it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

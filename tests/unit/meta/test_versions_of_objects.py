@@ -1,7 +1,5 @@
 """Versions of objects: what each command keeps, what reads and listings show, held to a model."""
 
-from __future__ import annotations
-
 import tempfile
 from dataclasses import dataclass, field, replace
 from pathlib import Path

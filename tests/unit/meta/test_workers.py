@@ -1,7 +1,5 @@
 """Liveness, upkeep and deletion by hand: a clock that tests move, groups on real databases, no Raft."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Settings and paths of a node in a temporary directory."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """What a node tells control of itself, and when the leader of control plans a layout."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Another authority takes over once, whatever happens to the node that sees to it, and no node is locked out."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 from weakref import WeakKeyDictionary

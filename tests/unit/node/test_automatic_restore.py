@@ -1,7 +1,5 @@
 """A start restores a node whose metadata disk was replaced, and only then. Disks and mounts are simulated."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Every parameter of every verb of `dwd`, and every key of its settings, is given values that it cannot use."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The founding of a store raises every Raft group to the newest version."""
 
-from __future__ import annotations
-
 import asyncio
 from unittest.mock import Mock
 

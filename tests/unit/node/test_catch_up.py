@@ -1,7 +1,5 @@
 """A node is ready once its replicas hold what was committed while it was away."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """`dwd check-config` about the node that is here, and beside its own running daemon."""
 
-from __future__ import annotations
-
 import json
 import os
 import socket

@@ -1,7 +1,5 @@
 """What the block store sees of control's devices."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

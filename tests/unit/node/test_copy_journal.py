@@ -1,7 +1,5 @@
 """The only node acknowledges a change once the copies on its devices have it. No test here waits for a manifest."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import threading

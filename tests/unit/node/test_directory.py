@@ -1,7 +1,5 @@
 """Who may call what on a node, and where it finds the others."""
 
-from __future__ import annotations
-
 import importlib
 import pkgutil
 from dataclasses import replace

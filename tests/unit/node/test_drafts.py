@@ -1,7 +1,5 @@
 """Changes of a settings file that open a node to other machines."""
 
-from __future__ import annotations
-
 import socket
 
 import pytest

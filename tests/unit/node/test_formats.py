@@ -1,7 +1,5 @@
 """This tree on the data of every release: `dwd about`, `dwd trial` and `dwd migrate`, and data of other series."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

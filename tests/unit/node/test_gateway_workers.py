@@ -1,7 +1,5 @@
 """What a daemon and its gateway workers share, with both ends in one process."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import socket

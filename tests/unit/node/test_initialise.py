@@ -1,7 +1,5 @@
 """`dwd init` and `dwd join`: what they write, for whose eyes, and that they can be repeated."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """The split of a node's key among its devices, and the choice of what each device gets."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from itertools import combinations

@@ -1,7 +1,5 @@
 """The cluster's keys are rotated once, whatever happens to the node that does it, and every key opens afterwards."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 from weakref import WeakKeyDictionary

@@ -1,7 +1,5 @@
 """Where replicas that were set aside differ from the cluster, how their objects are exported, and what is kept."""
 
-from __future__ import annotations
-
 import json
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """The worker that retires layouts, against the real state machines of control and of two shards."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from pathlib import Path

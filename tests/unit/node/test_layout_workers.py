@@ -1,7 +1,5 @@
 """When the leader of control makes a layout, when it stages one, and when layouts retire."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """What surrounds a daemon in its process."""
 
-from __future__ import annotations
-
 import gc
 from collections.abc import Iterator
 

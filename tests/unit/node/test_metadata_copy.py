@@ -1,7 +1,5 @@
 """The copy of the metadata on a node's devices, and the restore from it."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import threading

@@ -3,8 +3,6 @@
 The archive has the disks and the key of a `CopiedNode` that added the user ann after its first snapshots.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import tarfile

@@ -1,7 +1,5 @@
 """What `dwd server` makes of MinIO's options, variables and directories, up to the start of the daemon."""
 
-from __future__ import annotations
-
 import runpy
 import shutil
 import socket

@@ -1,7 +1,5 @@
 """A node refuses orders whose effect a rollback would lose."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

@@ -1,7 +1,5 @@
 """The context that `dwd operator-issue` writes."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from unittest.mock import AsyncMock, Mock

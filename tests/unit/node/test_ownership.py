@@ -1,7 +1,5 @@
 """Root works on a node's files as their owner, who must not be able to choose another one."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """One daemon a data directory, and only on the data of its own node."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.base.errors import Conflict, Corrupt, DwError, StorageFailed, VersionRefused

@@ -1,7 +1,5 @@
 """Method calls between the daemon and a child process."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from unittest.mock import Mock
 

@@ -1,7 +1,5 @@
 """What `dwd quickstart` makes, and what it refuses."""
 
-from __future__ import annotations
-
 import socket
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Read rounds between gateway workers and their daemon, over real sockets in one process."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import socket

@@ -1,7 +1,5 @@
 """Which nodes tell load balancers to pass them over."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

@@ -1,7 +1,5 @@
 """`dwd recover-identity` on one node: what it makes, and everything it refuses."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from dataclasses import dataclass, replace

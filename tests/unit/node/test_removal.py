@@ -1,7 +1,5 @@
 """A node notices that it was removed, writes it down and does not run again."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The worker that keeps a node's certificate and its authorities in force."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 

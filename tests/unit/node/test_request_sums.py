@@ -1,7 +1,5 @@
 """The daemon's observers learn from a worker's sums what they would learn from its requests."""
 
-from __future__ import annotations
-
 import random  # noqa: TID251 - seeded
 from typing import Any
 from unittest.mock import Mock

@@ -1,7 +1,5 @@
 """Older copies of a directory are told from the one the node last ran with."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """What keeps the workers of a node awake, and what wakes them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from unittest.mock import MagicMock

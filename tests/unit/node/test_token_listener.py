@@ -1,7 +1,5 @@
 """Who gets in by a token over gRPC: a real server, whose handlers only echo."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """The marker follows the groups of a node, and a node ends when its cluster has gone beyond its binary."""
 
-from __future__ import annotations
-
 import json
 from types import SimpleNamespace
 from typing import Any

@@ -1,7 +1,5 @@
 """The supervision of one gateway worker."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from contextlib import nullcontext

@@ -1,7 +1,5 @@
 """The real object service over a shelf of blocks."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 

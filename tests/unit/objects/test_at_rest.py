@@ -1,7 +1,5 @@
 """Objects compressed and encrypted, through the real service over a shelf of blocks."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
 

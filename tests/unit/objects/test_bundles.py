@@ -1,7 +1,5 @@
 """Small objects that share a block, and everything that meets them afterwards. Races are in `tests/sim/bundles`."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from pathlib import Path

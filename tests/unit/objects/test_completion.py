@@ -1,7 +1,5 @@
 """What an upload's parts come to, in pieces."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import zlib

@@ -1,7 +1,5 @@
 """Rules of a bucket, kept whatever way an object takes into it: through the S3 listener and the real object service."""
 
-from __future__ import annotations
-
 import gzip
 import json
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """What objects decide without I/O: cutting, ranges, headers, checksums of parts."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import zlib

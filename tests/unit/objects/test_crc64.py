@@ -1,7 +1,5 @@
 """CRC-64/NVME, both ways of computing it."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -4,8 +4,6 @@ The key is as before the change or as after it, the change can be made again, an
 `tests/integration/test_deaths.py` does the like to a real process.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """A client that got no answer sends its request again, with its idempotency key and other blocks."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Keys that S3 does not allow are refused by the service itself, whichever door a request came through."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Any
 

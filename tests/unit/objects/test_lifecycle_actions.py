@@ -1,7 +1,5 @@
 """What lifecycle rules want of a version: each action by itself, and which wins where several are due."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.base.units import DAY_MS

@@ -1,7 +1,5 @@
 """When a lifecycle pass begins."""
 
-from __future__ import annotations
-
 from dwd.base.units import DAY_MS
 from dwd.objects.core.lifecycle_actions import REAL_DAYS
 from dwd.objects.lifecycle.core.passes import Pass, choose_pass

@@ -1,7 +1,5 @@
 """Listings do little for each row, and yield often if rows have as much to read as they can have."""
 
-from __future__ import annotations
-
 import asyncio
 import cProfile
 from typing import Any

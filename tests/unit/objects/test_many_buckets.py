@@ -1,7 +1,5 @@
 """With many buckets, listings and checks read the buckets that they concern, and give the results of reading all."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from unittest.mock import Mock

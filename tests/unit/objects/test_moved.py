@@ -1,7 +1,5 @@
 """Blocks that are stored anew while somebody reads, and buckets that change their policy while somebody writes."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.base.errors import Corrupt, DwError

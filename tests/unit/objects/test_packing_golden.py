@@ -1,7 +1,5 @@
 """Blocks as released daemons packed them. A golden file that changes means objects that cannot be read any more."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

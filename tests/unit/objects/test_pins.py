@@ -1,7 +1,5 @@
 """A download that began ends whole, and its blocks are collected afterwards."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, AsyncIterator
 from pathlib import Path
 from typing import Any

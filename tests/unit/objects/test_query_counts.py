@@ -1,7 +1,5 @@
 """Requests for buckets and multipart uploads ask the metadata groups only what they need."""
 
-from __future__ import annotations
-
 import json
 from contextlib import contextmanager
 from unittest.mock import patch

@@ -1,7 +1,5 @@
 """Quotas held to by the real service, through S3 and the operators' door."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Reading: one block ahead, nothing running after the reader was left, exact ranges."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from typing import Any

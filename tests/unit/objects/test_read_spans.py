@@ -1,7 +1,5 @@
 """Reads from another region or a backup, for clients that are slow."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import AsyncGenerator

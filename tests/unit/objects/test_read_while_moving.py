@@ -1,7 +1,5 @@
 """A download while repair moves everything it has yet to read: it follows, and its client notices nothing."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import AsyncGenerator
 from dataclasses import replace

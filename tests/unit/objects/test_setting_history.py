@@ -1,7 +1,5 @@
 """A bucket's document and the entry in its history are stored by one command."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import zlib

@@ -1,7 +1,5 @@
 """UploadPartCopy that names extents of its source, and everything that reads them afterwards."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from dataclasses import replace

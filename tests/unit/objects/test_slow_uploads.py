@@ -1,7 +1,5 @@
 """Uploads whose bodies take hours, or find no memory for their partial blocks."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import weakref

@@ -3,8 +3,6 @@
 A request succeeds through another node, or is refused before its deadline and changes nothing.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, replace

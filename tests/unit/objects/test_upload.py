@@ -1,7 +1,5 @@
 """What an upload leaves behind when it fails at each of its steps: nothing, or what metadata will collect."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib

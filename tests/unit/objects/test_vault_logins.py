@@ -1,7 +1,5 @@
 """Logins, renewals and standbys, against a stand-in. tests/integration/test_vault.py uses the real Vault."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import closing

@@ -2,8 +2,6 @@
 acknowledged is lost, none that was deleted comes back.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from itertools import count

@@ -1,7 +1,5 @@
 """XML documents share a parser, and none of them affects another."""
 
-from __future__ import annotations
-
 from collections import deque
 from unittest.mock import Mock
 

@@ -1,7 +1,5 @@
 """Memory goes back to the system; seen in a process of its own, since malloc's settings are for good."""
 
-from __future__ import annotations
-
 import platform
 import subprocess
 import sys

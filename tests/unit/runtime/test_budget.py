@@ -1,7 +1,5 @@
 """Who waits for bytes, and what becomes of those who stop waiting."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Large buffers live exactly as long as their views, and travel without copies."""
 
-from __future__ import annotations
-
 import sys
 
 import pytest

@@ -1,7 +1,5 @@
 """The real clock and dice keep what their protocols promise."""
 
-from __future__ import annotations
-
 from dwd.base.clock import Clock, Rng
 from dwd.runtime.clock import SystemClock, SystemRng
 

@@ -1,7 +1,5 @@
 """Rounds of delivery to several destinations."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Asking many targets with bounded concurrency."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

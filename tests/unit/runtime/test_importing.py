@@ -1,7 +1,5 @@
 """A start imports nothing heavy that it does not need, and leaves the interpreter as it found it."""
 
-from __future__ import annotations
-
 import dataclasses
 import gc
 import subprocess

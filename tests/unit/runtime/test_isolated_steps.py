@@ -1,7 +1,5 @@
 """A target that hangs, crawls or fails does not hold up the steps of the others."""
 
-from __future__ import annotations
-
 import asyncio
 import weakref
 from collections import Counter

@@ -1,7 +1,5 @@
 """The lag probe sees a blocked loop."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 

@@ -1,7 +1,5 @@
 """Token bucket and pacer: pure arithmetic over a clock that the test turns."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.base.errors import InvariantViolation

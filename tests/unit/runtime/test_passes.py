@@ -1,7 +1,5 @@
 """Passes keep their period, position and findings across restarts."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Each system call that may be missing gives the same result through its fallback."""
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import importlib.util

@@ -1,7 +1,5 @@
 """Workers sleep on a quiet node, and still react as soon as they would by polling. All times are virtual."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable, Mapping

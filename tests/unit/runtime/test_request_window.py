@@ -1,7 +1,5 @@
 """The window grows on a long line, and not on a slow one. Time is virtual."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

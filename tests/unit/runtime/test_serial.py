@@ -1,7 +1,5 @@
 """Lanes: order within, independence between, and what closing promises."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import AsyncIterator, Callable

@@ -1,7 +1,5 @@
 """Only silence ends a transfer. Time is virtual."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

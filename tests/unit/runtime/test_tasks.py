@@ -1,7 +1,5 @@
 """Supervision: who hears of failures, what closing does, what the limits refuse."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 

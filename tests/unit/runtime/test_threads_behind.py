@@ -1,7 +1,5 @@
 """Which threads may displace the event loop."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

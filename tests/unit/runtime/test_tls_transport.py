@@ -1,7 +1,5 @@
 """TLS connections deliver everything after a pause, and a cancelled handshake leaves nothing behind."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl

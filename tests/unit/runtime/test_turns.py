@@ -1,7 +1,5 @@
 """Long computations on the loop take turns."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Generator
 from contextlib import suppress

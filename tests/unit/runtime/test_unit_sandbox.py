@@ -1,7 +1,5 @@
 """A directory is judged by the unit's settings, since a disk mounted later is writable only until a restart."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

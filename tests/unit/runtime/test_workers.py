@@ -1,7 +1,5 @@
 """The runner: when a worker runs again, after success, failure, waking, pausing."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Coroutine

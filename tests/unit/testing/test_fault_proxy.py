@@ -1,7 +1,5 @@
 """The relay between two nodes: bytes pass, a cut holds one direction back, what was held flows on."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Faults on order: the file's form, and that nothing but a development cluster takes them."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The disk that is told to be full treats SQLite as a real one does."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 

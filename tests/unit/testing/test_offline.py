@@ -1,7 +1,5 @@
 """The guard that keeps the tests on loopback. The socket under it is a double, so nothing is ever sent."""
 
-from __future__ import annotations
-
 import socket
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """The parts of the campaign hold every test once, and none takes longer than half an hour."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import re

@@ -1,7 +1,5 @@
 """With `--workers`, every test runs once, and no failure or crash of a worker goes unreported."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The scorecard of the public S3 suite: what counts, for which feature, and what is set apart."""
 
-from __future__ import annotations
-
 import json
 
 from tests.s3.conformance.scorecard import Result, scorecard

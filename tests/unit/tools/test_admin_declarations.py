@@ -1,7 +1,5 @@
 """The way from a method's `access` option to the decision about a call."""
 
-from __future__ import annotations
-
 import runpy
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """What excuses a finding. `make analyse` itself proves on every run that its tools find the cases."""
 
-from __future__ import annotations
-
 import pytest
 
 from tools.analyse import CASES, HARMLESS, Finding, against_cases, is_excused_for_ruff, unexcused

@@ -1,7 +1,5 @@
 """The command reference explains frequent options once, and loses none."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -4,8 +4,6 @@ Grafana's schema is checked through the types that its SDK has made from it. To 
 GRAFANA_SCHEMAS to the folder `jsonschema` of a checkout of grafana/grafana-foundation-sdk.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """The how-to on load balancers shows the files that are shipped and tested."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwctl import manual

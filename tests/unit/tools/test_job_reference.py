@@ -1,7 +1,5 @@
 """The reference of job arguments agrees with the code that reads them."""
 
-from __future__ import annotations
-
 from dwd.base import job_arguments
 from dwd.blocks.healing import profile_job
 from dwd.features.backup.restore.core import spec as restore

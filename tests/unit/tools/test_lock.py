@@ -1,7 +1,5 @@
 """The lock file: complete, hashed, and the part of it that images get."""
 
-from __future__ import annotations
-
 import importlib.util
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The matrix chooses its rows, and never counts a row as passed that failed or could not run."""
 
-from __future__ import annotations
-
 import io
 import sys
 from pathlib import Path

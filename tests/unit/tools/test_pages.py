@@ -1,7 +1,5 @@
 """Pages name what exists, and their lines fit."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

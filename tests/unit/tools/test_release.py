@@ -1,7 +1,5 @@
 """The files of a release, as the tools of those who receive them see them."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The site holds the files that pages link to, and a broken link fails its build."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

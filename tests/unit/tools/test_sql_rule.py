@@ -1,7 +1,5 @@
 """No SQL of ours is built from values, and the rule that says so finds each way of doing it."""
 
-from __future__ import annotations
-
 from textwrap import indent
 
 import pytest

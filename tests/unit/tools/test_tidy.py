@@ -1,7 +1,5 @@
 """The house rules find what they are for, and nothing else."""
 
-from __future__ import annotations
-
 import importlib.util
 from pathlib import Path
 from types import ModuleType

@@ -1,7 +1,5 @@
 """The branch of an update, in a repository whose `make lock` is a line of sed."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Private words are refused in what users read, and released names are not."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

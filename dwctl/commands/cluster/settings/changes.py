@@ -1,7 +1,5 @@
 """Plans, confirms and applies settings changes, and reports which nodes applied them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Annotated
 

@@ -3,8 +3,6 @@
 Such a command only translates its arguments and prints its own result. The checks and questions are the setting's.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """dwctl cluster tier: shows and changes the customer tier, a preset that supplies the defaults of other settings."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

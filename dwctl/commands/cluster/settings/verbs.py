@@ -1,7 +1,5 @@
 """dwctl settings: shows, changes, explains and rolls back cluster settings, and lists their history."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import asdict
 from typing import Annotated

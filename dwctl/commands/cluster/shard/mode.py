@@ -1,7 +1,5 @@
 """dwctl shard mode: explains, sets, pauses and resumes automatic sharding."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Annotated
 

@@ -3,8 +3,6 @@
 Each change starts a job.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """dwctl alert list, show, ack, resolve and history: inspect, acknowledge and resolve individual alerts."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """dwctl alert escalation: manages which channels are notified of which alerts, and when."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Annotated, Any
 

@@ -1,7 +1,5 @@
 """dwctl alert outbox: manages notifications that are still pending or could not be delivered (dead letters)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """dwctl alert rules: lists and tunes the alert rules."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 import typer

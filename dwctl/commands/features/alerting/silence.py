@@ -1,7 +1,5 @@
 """dwctl alert silence: manages silences and maintenance windows, which mute alert notifications for a time."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

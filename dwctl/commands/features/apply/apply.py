@@ -1,7 +1,5 @@
 """dwctl apply: changes the cluster to match configuration files."""
 
-from __future__ import annotations
-
 import json
 from typing import TYPE_CHECKING, Annotated
 

@@ -1,7 +1,5 @@
 """dwctl diff: compares configuration files with the cluster."""
 
-from __future__ import annotations
-
 import typer
 
 from dwctl.commands.features.apply.plan import PLAN_SECONDS, FilesOption, PruneFlag, format_plan

@@ -1,7 +1,5 @@
 """dwctl export: prints the cluster's configuration."""
 
-from __future__ import annotations
-
 import json
 import sys
 from typing import Annotated

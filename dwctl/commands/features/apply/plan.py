@@ -1,7 +1,5 @@
 """Defines the options and the plan formatting that `dwctl diff` and `dwctl apply` share."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Annotated

@@ -1,7 +1,5 @@
 """dwctl audit export and prove: write audit records to a file, or a proof that one record is in the audit log."""
 
-from __future__ import annotations
-
 from collections.abc import Generator
 from contextlib import closing
 from enum import StrEnum

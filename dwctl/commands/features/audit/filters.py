@@ -1,7 +1,5 @@
 """Defines the options that filter audit records."""
 
-from __future__ import annotations
-
 from dataclasses import asdict
 from typing import Annotated, Any
 

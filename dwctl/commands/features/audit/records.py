@@ -1,7 +1,5 @@
 """dwctl audit query, show and tail: search, print and follow the records of the audit log."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from typing import Annotated, Any

@@ -3,8 +3,6 @@
 An anchor is a place outside the cluster that stores copies of the log's Merkle roots.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Annotated

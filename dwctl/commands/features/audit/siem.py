@@ -3,8 +3,6 @@
 Secrets are read from files or standard input, never from command-line arguments.
 """
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

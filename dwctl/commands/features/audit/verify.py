@@ -3,8 +3,6 @@
 In both cases, dwctl itself verifies the hashes and signatures.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterable
 from contextlib import closing
 from dataclasses import asdict

@@ -1,7 +1,5 @@
 """dwctl backup: registers the subcommands, and implements those that manage a repository's backups."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from pathlib import Path
 from typing import Annotated

@@ -1,7 +1,5 @@
 """dwctl backup missing: lists what an incomplete restore could not restore."""
 
-from __future__ import annotations
-
 import sys
 from collections import Counter
 from collections.abc import Iterable

@@ -4,8 +4,6 @@ This is the only module of dwctl that imports `dwd.features.backup`, which is sl
 `lazy`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import tempfile
 from collections import Counter

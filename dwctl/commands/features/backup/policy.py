@@ -1,7 +1,5 @@
 """dwctl backup policy, run and status: manage backup policies, start backups and report on them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Annotated
 

@@ -4,8 +4,6 @@
 restore recovered and how the content was verified.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 import typer

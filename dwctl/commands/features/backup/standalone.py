@@ -1,7 +1,5 @@
 """dwctl backup open, export and import: read a backup repository from this machine, without a cluster."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 

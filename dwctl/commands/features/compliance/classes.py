@@ -1,7 +1,5 @@
 """dwctl compliance classify, classes, retain, hold and proposal: manage data classes and their retention."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Annotated, Any

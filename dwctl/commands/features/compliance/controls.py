@@ -3,8 +3,6 @@
 A control is one requirement of a framework such as HIPAA or SOC 2.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path

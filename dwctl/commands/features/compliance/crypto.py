@@ -1,7 +1,5 @@
 """dwctl compliance crypto: shows the cryptography policy and the libraries that a node uses."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import typer

@@ -1,7 +1,5 @@
 """dwctl compliance dispose and certificate: permanently delete data, and show the signed certificates."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 

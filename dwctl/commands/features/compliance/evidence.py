@@ -1,7 +1,5 @@
 """dwctl compliance evidence and verify: export a signed zip file of audit evidence, and verify such a file offline."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path

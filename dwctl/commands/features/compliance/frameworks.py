@@ -3,8 +3,6 @@
 The module also has `dwctl compliance sign-in`, which starts a new session after an idle timeout.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from typing import Annotated

@@ -1,7 +1,5 @@
 """dwctl incident: records incidents with their owners and timelines."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -1,7 +1,5 @@
 """dwctl compliance key, grant and break-glass: control who may access protected data, and for what purpose."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -1,7 +1,5 @@
 """dwctl compliance review: lists everyone who has access, and records whether each keeps or loses it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """dwctl compliance totp: manages the authenticators whose one-time codes operators need in order to sign in."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

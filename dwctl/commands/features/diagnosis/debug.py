@@ -1,7 +1,5 @@
 """dwctl debug: collects support bundles and runs benchmarks on the nodes."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Sequence
 from enum import StrEnum

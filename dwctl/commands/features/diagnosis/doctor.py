@@ -1,7 +1,5 @@
 """dwctl doctor: checks a cluster for common problems."""
 
-from __future__ import annotations
-
 import sys
 from contextlib import nullcontext
 from typing import Annotated

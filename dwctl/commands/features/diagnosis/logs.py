@@ -1,7 +1,5 @@
 """dwctl logs: merges the recent logs of all nodes by time."""
 
-from __future__ import annotations
-
 import json
 from typing import TYPE_CHECKING, Annotated
 

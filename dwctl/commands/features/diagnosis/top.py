@@ -1,7 +1,5 @@
 """dwctl top: shows the cluster's current activity."""
 
-from __future__ import annotations
-
 import os
 import sys
 import time

@@ -1,7 +1,5 @@
 """dwctl trace: prints the requests of all nodes as they end."""
 
-from __future__ import annotations
-
 import math
 import re
 import time

@@ -1,7 +1,5 @@
 """dwctl why: shows a resource's status, what it is waiting for, and its latest events."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -1,7 +1,5 @@
 """dwctl security allow: exempts users, keys and networks from attack detection."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

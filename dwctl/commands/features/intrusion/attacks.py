@@ -1,7 +1,5 @@
 """dwctl security: shows detected attacks and manages lockouts."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -1,7 +1,5 @@
 """Formats metric values for display."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 

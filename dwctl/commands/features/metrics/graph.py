@@ -5,8 +5,6 @@ The plot draws series as lines of Braille dots, with axes. A character holds two
 Source: Unicode, block "Braille Patterns": U+2800 plus one bit for each dot.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime

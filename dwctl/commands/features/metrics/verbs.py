@@ -1,7 +1,5 @@
 """dwctl metrics list, query and graph: list the metrics that the nodes record, and show their stored history."""
 
-from __future__ import annotations
-
 import re
 import sys
 from typing import Annotated

@@ -1,7 +1,5 @@
 """dwctl sql running, history, cancel and usage: list and cancel SQL queries, and show each user's scanned bytes."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

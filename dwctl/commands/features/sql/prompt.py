@@ -1,7 +1,5 @@
 """Provides the interactive SQL prompt, with line editing and history."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 

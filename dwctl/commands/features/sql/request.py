@@ -1,7 +1,5 @@
 """Sends one SQL query to a node, and shows the query's progress, result and errors."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, closing

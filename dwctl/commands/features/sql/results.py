@@ -4,8 +4,6 @@ Invariants: only the YAML format holds a whole result in memory. Numbers keep al
 some rows were printed, the output is left malformed, so that it cannot pass for a complete result.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import sys

@@ -1,7 +1,5 @@
 """dwctl sql table: manages views, which give SQL names to sets of files."""
 
-from __future__ import annotations
-
 import re
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """dwctl sql: registers the subcommands, and implements `query`. `dwctl sql TEXT` is its short form."""
 
-from __future__ import annotations
-
 import re
 import sys
 from functools import partial

@@ -3,8 +3,6 @@
 Both commands take the same rollout options, so the plan matches the upgrade that runs.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import Annotated
 

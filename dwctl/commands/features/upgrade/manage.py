@@ -1,7 +1,5 @@
 """dwctl upgrade status, pause, resume, rollback, finalize and history: follow and control rolling upgrades."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 from typing import Annotated

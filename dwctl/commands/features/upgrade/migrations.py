@@ -3,8 +3,6 @@
 With --dry-run, it also tests the pending migrations on copies of the data.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """dwctl upgrade regions: upgrades one region at a time, while the other regions serve that region's clients."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """dwctl security advisories: shows each node's own vulnerability scan, and builds the offline advisory database."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from dataclasses import asdict
 from pathlib import Path

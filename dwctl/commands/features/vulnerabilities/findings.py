@@ -1,7 +1,5 @@
 """Formats vulnerability findings and sets the exit code from the scan verdicts."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from typing import NamedTuple
 

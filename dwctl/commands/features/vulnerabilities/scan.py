@@ -1,7 +1,5 @@
 """dwctl security scan: finds known vulnerabilities in this installation, in lock files, or on the nodes."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 

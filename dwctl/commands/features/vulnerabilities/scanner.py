@@ -3,8 +3,6 @@
 This module is imported only when a scan runs.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import json

@@ -3,8 +3,6 @@
 Events matter most during an outage, so another replica answers if the group's leader cannot.
 """
 
-from __future__ import annotations
-
 from dwd.api.admin.context import AdminContext
 from dwd.base.errors import Busy, DeadlineExceeded, Unavailable
 from dwd.base.ids import CONTROL_GROUP

@@ -1,7 +1,5 @@
 """Declares the built-in kinds of configuration and state, such as users and remotes. Features declare their own."""
 
-from __future__ import annotations
-
 import json
 
 from dwd.api.admin.kinds.declaration import Kind, Replication, RollbackCheck, StoredState

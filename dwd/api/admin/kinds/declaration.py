@@ -7,8 +7,6 @@ Invariant: every table of the control Raft group, which holds the cluster-wide s
 declaration. So does every kind of record in that group's general-purpose `records` table.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import field
 from enum import Enum

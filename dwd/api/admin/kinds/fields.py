@@ -1,7 +1,5 @@
 """Field types and validation shared by the entries of a configuration file."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterator

@@ -4,8 +4,6 @@ Invariant: a handler changes nothing itself. It returns admin API calls, which a
 These calls pass the same checks, need the same rights and leave the same audit records as dwctl's commands.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Container, Iterable, Mapping
 from dataclasses import field

@@ -3,8 +3,6 @@
 The members of groups and roles are not listed here. Instead, each user's entry names its groups and roles.
 """
 
-from __future__ import annotations
-
 import json
 from abc import abstractmethod
 from collections.abc import Container, Iterable

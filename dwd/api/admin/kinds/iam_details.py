@@ -1,7 +1,5 @@
 """Converts between the details of an IAM entity, such as tags and inline policies, and the fields of its entry."""
 
-from __future__ import annotations
-
 from dataclasses import asdict
 from typing import Any
 

@@ -3,8 +3,6 @@
 An entry is named "BUCKET to REMOTE/BUCKET[/PREFIX]", or with "from" for a mirror into this cluster.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 

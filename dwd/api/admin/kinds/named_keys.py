@@ -3,8 +3,6 @@
 A file never holds key material, and applying a file never deletes a key.
 """
 
-from __future__ import annotations
-
 from dwd.api.admin.kinds.fields import (
     Seconds,
     attribute_errors_to,

@@ -1,7 +1,5 @@
 """Handles the OIDC providers in a configuration file, and the settings that let operators sign in through them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import ClassVar
 

@@ -3,8 +3,6 @@
 It uses the address and keys that the remote will have after the file is applied.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager

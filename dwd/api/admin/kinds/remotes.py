@@ -1,7 +1,5 @@
 """Handles the remotes (external S3 servers) in a configuration file."""
 
-from __future__ import annotations
-
 from typing import Any, ClassVar
 
 from dwd.api.admin import remotes

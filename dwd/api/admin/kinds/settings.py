@@ -6,8 +6,6 @@ A storage class can keep its data on an external S3 server. Its setting then has
 REMOTE is the name under which that server is registered.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import aclosing, suppress
 from typing import Annotated

@@ -1,7 +1,5 @@
 """Handles the users, user quotas and access keys in a configuration file."""
 
-from __future__ import annotations
-
 import json
 from collections import defaultdict
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Builds the pages of grants that ListBucketGrants and ListUserGrants return."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import chain
 

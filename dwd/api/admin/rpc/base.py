@@ -1,7 +1,5 @@
 """The base class of the admin API's servicers, and a helper that calls other nodes."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Any

@@ -4,8 +4,6 @@ A share link is a presigned S3 URL that lets anyone read one object for a limite
 of the bucket's owner. That key's secret never leaves the node.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import field
 

@@ -1,7 +1,5 @@
 """The BucketAccess service, which shows and explains permissions and sets the access defaults of new buckets."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from functools import cached_property
 

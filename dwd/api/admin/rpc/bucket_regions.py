@@ -1,7 +1,5 @@
 """The BucketRegions service, which shows and changes a bucket's multi-region settings."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The Bulk service, which transfers small objects in batches and large ones in resumable parts."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import aclosing
 

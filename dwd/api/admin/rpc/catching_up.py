@@ -1,7 +1,5 @@
 """Finds the nodes that are catching up with their Raft groups, for the cluster status."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from dwd.base.ids import NodeId, hex_id

@@ -1,7 +1,5 @@
 """Summarizes the cluster's health in one word, with one sentence for each problem."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator
 

@@ -3,8 +3,6 @@
 An operator resolves a single conflict, or sets the strategy by which a bucket resolves its conflicts.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncIterator
 from dataclasses import replace

@@ -6,8 +6,6 @@ A recovery restores Raft groups that have lost their quorum. A recovery order is
 approved. Each recovery is identified by an increasing number, its epoch.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 from dwd.api.admin.context import OPERATION_SECONDS, AdminContext

@@ -1,7 +1,5 @@
 """Answers the ListDamaged call with as many steps of a damage scan as fit into a few seconds."""
 
-from __future__ import annotations
-
 import base64
 from dataclasses import replace
 

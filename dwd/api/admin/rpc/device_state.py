@@ -1,7 +1,5 @@
 """Derives a device's displayed state from its node's report, so that every command shows the same state."""
 
-from __future__ import annotations
-
 from dwd.api.admin.context import DeviceReport
 from dwd.base.units import format_bytes
 

@@ -4,8 +4,6 @@ Each node reports its own devices. For an unreachable node, the service shows wh
 about the node's devices.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from dwd.api.admin.context import AdminContext, DeviceReport

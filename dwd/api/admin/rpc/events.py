@@ -3,8 +3,6 @@
 A misspelled name in a filter raises an error, so that it is not mistaken for an empty result.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 

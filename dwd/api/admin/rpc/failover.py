@@ -3,8 +3,6 @@
 It converts gRPC messages, and delegates the work to `dwd.regions.failover`.
 """
 
-from __future__ import annotations
-
 from heapq import merge
 
 from dwd.api.admin.rpc.base import Context, Servicer

@@ -4,8 +4,6 @@ It reports replication lag, compares the objects of two regions, and sets bandwi
 dead letters, which are changes that another region has refused.
 """
 
-from __future__ import annotations
-
 import base64
 import re
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Serves the admin API's services over gRPC. Each servicer is loaded when its first call passes the access checks."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import aclosing
 from typing import Any

@@ -3,8 +3,6 @@
 Each node reports on the shards that it leads. The node that received the call sums these reports.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Sequence
 from string import hexdigits

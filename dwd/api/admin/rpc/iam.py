@@ -1,7 +1,5 @@
 """The Iam service, which manages named policies, groups, roles and OIDC providers."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import secrets

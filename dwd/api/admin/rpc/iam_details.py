@@ -1,7 +1,5 @@
 """Converts the details of an IAM entity to their message."""
 
-from __future__ import annotations
-
 from dwd.api.admin.iam_details import hash_details
 from dwd.meta.core.control.iam import details
 from dwd.meta.core.control.iam.entities import Attributes

@@ -5,8 +5,6 @@ Invariants, which also hold for calls over gRPC:
 * Even if a call is denied, its audit record describes what was requested.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from contextlib import aclosing, suppress
 from typing import Any

@@ -1,7 +1,5 @@
 """The client side of IssueOperator, which requests an operator certificate from the local daemon."""
 
-from __future__ import annotations
-
 from dataclasses import field
 
 from dwd.base.frozen import frozen

@@ -3,8 +3,6 @@
 It converts gRPC messages, and delegates the work to `dwd.meta.jobs.store`.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Mapping
 from contextlib import aclosing
 from functools import partial

@@ -1,7 +1,5 @@
 """The client side of Join, which asks a running cluster to admit this node."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import field
 

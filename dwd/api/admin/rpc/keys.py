@@ -3,8 +3,6 @@
 It converts gRPC messages, and delegates the work to `dwd.api.admin.keys`.
 """
 
-from __future__ import annotations
-
 from dwd.api.admin import keys
 from dwd.api.admin.context import OPERATOR, AdminContext
 from dwd.api.admin.points import KEY_WARNINGS

@@ -3,8 +3,6 @@
 The service converts gRPC messages, and delegates the work to `dwd.api.admin.layouts`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from dwd.api.admin import layouts

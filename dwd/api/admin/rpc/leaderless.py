@@ -1,7 +1,5 @@
 """Explains why Raft groups have no leader, and names the command that ends the wait."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from dwd.api.admin.context import AdminContext

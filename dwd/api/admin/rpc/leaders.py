@@ -1,7 +1,5 @@
 """Runs a request on the leader of a Raft group. A request is forwarded at most once, so it cannot loop."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 from dwd.api.admin.context import OPERATION_SECONDS, AdminContext

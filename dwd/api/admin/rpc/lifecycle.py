@@ -1,7 +1,5 @@
 """The Lifecycle service, which covers lifecycle rules, storage classes and quotas."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 

@@ -7,8 +7,6 @@ A background worker then changes the group step by step until it matches the pin
 the members directly, so it cannot race with that worker (see `dwd.meta.core.pins`).
 """
 
-from __future__ import annotations
-
 import structlog
 
 from dwd.api.admin.context import AdminContext

@@ -1,7 +1,5 @@
 """Finds the new shards of a split or merge that requests wait for, although the shard map does not list them yet."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from dwd.api.admin.context import AdminContext

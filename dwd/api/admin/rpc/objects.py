@@ -1,7 +1,5 @@
 """Uploads, downloads and lists objects through the admin API, for `dwctl object`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing

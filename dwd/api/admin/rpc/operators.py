@@ -3,8 +3,6 @@
 It converts gRPC messages, and delegates the work to `dwd.api.admin.operators`.
 """
 
-from __future__ import annotations
-
 from dwd.api.admin import operators
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.emergency_operators import EmergencyOperators

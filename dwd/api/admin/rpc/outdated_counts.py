@@ -1,7 +1,5 @@
 """Finds the shards whose leaders report block counts from before a failure that they have not learned of yet."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 
 from dwd.base.frozen import frozen

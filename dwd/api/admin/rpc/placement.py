@@ -1,7 +1,5 @@
 """The Placement service, which shows the devices that hold the fragments of an object."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from dwd.api.admin.context import OPERATOR, AdminContext

@@ -3,8 +3,6 @@
 It converts gRPC messages, and delegates the work to `dwd.api.admin.profiles`.
 """
 
-from __future__ import annotations
-
 from dwd.api.admin import profiles
 from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.api.admin.settings.changes import change, parse_edit

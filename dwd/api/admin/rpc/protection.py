@@ -1,7 +1,5 @@
 """Adds the failure tolerance of stored blocks, and the usable capacity, to the cluster and repair status."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 

@@ -4,8 +4,6 @@ A group's summary comes from its highest-term leader, or else from its most up-t
 is included, so it can be compared with the leader's view.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 
 from dwd.api.admin.context import AdminContext

@@ -8,8 +8,6 @@ An approved plan is called a recovery order. All surviving nodes persist the ord
 saved order and resumes it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import AsyncIterator, Collection, Sequence

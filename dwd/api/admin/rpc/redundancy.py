@@ -8,8 +8,6 @@ shard leader's last scan for blocks to repair (`dwd.blocks.healing.walker`). The
 that no node can provide are reported as unknown.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field

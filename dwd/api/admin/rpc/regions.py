@@ -3,8 +3,6 @@
 It converts gRPC messages, and delegates to `dwd.api.admin.regions` and to the node's multi-region components.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from dwd.api.admin import regions

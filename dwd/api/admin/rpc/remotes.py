@@ -3,8 +3,6 @@
 It converts gRPC messages, and delegates the work to `dwd.api.admin.remotes`.
 """
 
-from __future__ import annotations
-
 from dwd.api.admin import remotes
 from dwd.api.admin.job_access import require_job_permission
 from dwd.api.admin.rpc.base import Context, Servicer

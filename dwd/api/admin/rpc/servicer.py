@@ -1,7 +1,5 @@
 """The Admin service, which admits new nodes and manages background workers, buckets, objects, users and keys."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import replace

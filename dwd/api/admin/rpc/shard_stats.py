@@ -7,8 +7,6 @@ Invariant: a current total over all shards is given only if every shard's leader
 absent, never 0.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Iterable, Sequence
 

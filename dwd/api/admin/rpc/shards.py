@@ -3,8 +3,6 @@
 The measurements and decisions come from `dwd.cluster.sharding`.
 """
 
-from __future__ import annotations
-
 from dataclasses import asdict
 
 from dwd.api.admin.context import PEER_SECONDS

@@ -1,7 +1,5 @@
 """Converts the cluster's status to a `ClusterSnapshot`."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator
 

@@ -1,7 +1,5 @@
 """Builds one node's status, and combines all nodes' replies into the cluster's status."""
 
-from __future__ import annotations
-
 import resource
 import time
 from collections.abc import Iterable, Sequence

@@ -1,7 +1,5 @@
 """The Tokens service, which creates, lists and revokes API tokens by calling `dwd.api.admin.tokens`."""
 
-from __future__ import annotations
-
 from dwd.api.admin import tokens, users
 from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.base.ids import stamp_ms

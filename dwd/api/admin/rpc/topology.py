@@ -4,8 +4,6 @@ It also puts nodes into maintenance, and shows which dead nodes will be removed 
 messages, and delegates the work to `dwd.cluster.survival`.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from itertools import islice
 

@@ -4,8 +4,6 @@ Field rules are built in, and apply to inputs such as user names and object keys
 and restrict the objects that a bucket accepts.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Answers the WhatIf call: resolves the names in the request, and asks the survival model."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial

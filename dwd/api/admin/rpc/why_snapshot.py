@@ -1,7 +1,5 @@
 """Takes the snapshot of the cluster that `dwctl why` explains, from the current node status and repair status."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Lists, pauses and throttles background workers, on one node or on all."""
 
-from __future__ import annotations
-
 from dataclasses import asdict
 from typing import Any
 

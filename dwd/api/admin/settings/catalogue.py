@@ -1,7 +1,5 @@
 """Lists the built-in cluster settings. Each is declared in the package whose behavior it controls."""
 
-from __future__ import annotations
-
 from dwd.base.settings.cluster_name import CLUSTER_NAME
 from dwd.base.settings.declaration import TIER, AnySetting
 from dwd.blocks.devices.core.scrub_schedule import PERIOD_DAYS, WINDOW, YEARLY_BUDGET

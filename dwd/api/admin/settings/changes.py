@@ -4,8 +4,6 @@ Invariant: a change is committed only if the settings version that it was valida
 concurrent changes that are each valid therefore cannot combine into contradictory settings.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import replace
 

@@ -3,8 +3,6 @@
 A setting's own declaration cannot make these checks, because it sees only the value.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from functools import partial
 

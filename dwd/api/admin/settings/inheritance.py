@@ -1,7 +1,5 @@
 """Passes a region's settings to an empty cluster that joins it. Afterwards each region changes its own."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 import structlog

@@ -3,8 +3,6 @@
 A scope is what a value applies to: the whole cluster, or one node, bucket or region.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from difflib import get_close_matches
 

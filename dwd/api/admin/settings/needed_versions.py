@@ -1,7 +1,5 @@
 """Finds the active version that a stored setting needs. Changes, restores and rollback checks all ask here."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from dwd.api.admin.kinds.declaration import RollbackCheck, StoredState

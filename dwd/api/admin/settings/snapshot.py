@@ -1,7 +1,5 @@
 """A snapshot of the cluster settings at one version, together with their change history."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from itertools import groupby
 

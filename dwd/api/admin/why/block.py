@@ -1,7 +1,5 @@
 """Explains a block: which fragments are unavailable, and what their repair waits for."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from dwd.api.admin.snapshot import ClusterSnapshot

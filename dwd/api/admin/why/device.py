@@ -1,7 +1,5 @@
 """Explains a device that is full, failed, unreachable or being rebuilt."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from dwd.api.admin.snapshot import ClusterSnapshot, DeviceSnapshot

@@ -1,7 +1,5 @@
 """The result types of `dwctl why`."""
 
-from __future__ import annotations
-
 from dwd.base.frozen import frozen
 from dwd.base.rescue_hint import WITHOUT_KEY
 from dwd.meta.core.control.events.commands import EventRow

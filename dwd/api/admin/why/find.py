@@ -4,8 +4,6 @@ All nodes are queried first. So an explanation reflects their current state, and
 the control Raft group.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Explains a Raft group's problems with its leader and members."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from dwd.api.admin.snapshot import ClusterSnapshot, GroupSnapshot

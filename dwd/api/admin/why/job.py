@@ -1,7 +1,5 @@
 """Explains a job's progress, and finds the jobs that affect other resources."""
 
-from __future__ import annotations
-
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.snapshot import ClusterSnapshot
 from dwd.api.admin.why.explanation import RECOVER, Explanation, Reason

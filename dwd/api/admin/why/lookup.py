@@ -1,7 +1,5 @@
 """Looks up an object or a block in its metadata shard, and explains its state for `dwctl why`."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Explains why a node is unreachable, cannot store data, or is not allowed to lead Raft groups."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from dwd.api.admin.snapshot import ClusterSnapshot, NodeSnapshot

@@ -1,7 +1,5 @@
 """Explains a shard's key range, its resharding jobs, and why it is not split despite high load."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from contextlib import suppress
 from dataclasses import replace

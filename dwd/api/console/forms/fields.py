@@ -1,7 +1,5 @@
 """Declares forms that edit one rule or tag of a bucket's configuration, and parses the posted fields."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from dwd.base.errors import InvalidArgument

@@ -1,7 +1,5 @@
 """The form for one lifecycle rule. It has a field for every filter and action."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The form for one tag of a bucket."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from dwd.api.console.forms.fields import DocumentForm, Field, Fieldset, Row

@@ -1,7 +1,5 @@
 """The pages that show who can use a bucket, and what a user can use."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from dwd.api.console.formats import with_query

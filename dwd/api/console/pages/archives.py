@@ -4,8 +4,6 @@ Invariants: each listed object is in the archive or is named in its file OMISSIO
 gets no end, so it cannot pass for a whole one. No name leads out of the directory into which it is unpacked.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import stat

@@ -3,8 +3,6 @@
 The browser submits only the edited entry. The server merges it into the stored configuration.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The page of a bucket's settings: versioning, Object Lock, encryption, quota, policy, rules and tags."""
 
-from __future__ import annotations
-
 from dwd.api.console.formats import url
 from dwd.api.console.forms.fields import make_form_error
 from dwd.api.console.page import Arguments, Done, Page, Values, View

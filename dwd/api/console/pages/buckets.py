@@ -6,8 +6,6 @@ These pages do not refresh themselves. The Raft group of an idle metadata shard 
 and each refresh would wake it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The pages that list cross-region write conflicts, and let an operator choose which version to keep."""
 
-from __future__ import annotations
-
 from difflib import SequenceMatcher
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The pages that show each Raft group's leader, term and replication lag."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Any
 

@@ -5,8 +5,6 @@ saves stored HTML or images, and never runs them as part of the console.
 Source: RFC 6266 (Content-Disposition).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncGenerator
 from contextlib import aclosing

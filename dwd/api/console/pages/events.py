@@ -1,7 +1,5 @@
 """The pages that list cluster events, and show one event with its causes and effects."""
 
-from __future__ import annotations
-
 from dwd.api.console.formats import with_query
 from dwd.api.console.page import Page, Part, Section, Values, View
 from dwd.api.console.pages.lists import ROWS

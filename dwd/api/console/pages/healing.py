@@ -1,7 +1,5 @@
 """The repair page, which shows degraded blocks, the repair rate and deferred repairs."""
 
-from __future__ import annotations
-
 from dwd.api.console.page import Arguments, Done, Page, Part, Section, Values, View
 from dwd.api.console.pages.lists import ROWS
 from dwd.api.console.pages.trends import build_trend_part

@@ -1,7 +1,5 @@
 """The pages that list jobs, show one job's progress, and confirm the plan of a new job."""
 
-from __future__ import annotations
-
 from dwd.api.console.formats import url, with_query
 from dwd.api.console.page import Arguments, Done, Page, Part, Section, Values, View
 from dwd.api.console.pages.lists import ROWS

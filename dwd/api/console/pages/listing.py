@@ -4,8 +4,6 @@ Keys are stored in the order of their names. To put folders first, sort, filter 
 most SCANNED_MAX entries.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from itertools import groupby
 from typing import Any

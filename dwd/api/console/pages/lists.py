@@ -1,7 +1,5 @@
 """Helpers for pages: paginate a complete list from the admin API, and turn NotFound into None."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Sequence
 from typing import Any, Protocol
 

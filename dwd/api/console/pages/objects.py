@@ -1,7 +1,5 @@
 """The page of one object, with its metadata, versions, download and shared links."""
 
-from __future__ import annotations
-
 from dwd.api.console.formats import with_query
 from dwd.api.console.page import Arguments, Done, Page, Part, Transfer, TransferRoute, Values, View
 from dwd.api.console.pages.downloads import download

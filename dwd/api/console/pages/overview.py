@@ -4,8 +4,6 @@ Its data comes only from the nodes' memory and recorded history. So leaving the 
 shards, whose Raft groups have paused their heartbeats.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from typing import Any

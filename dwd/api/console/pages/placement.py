@@ -1,7 +1,5 @@
 """The page that shows which nodes hold the fragments of an object's blocks."""
 
-from __future__ import annotations
-
 from dwd.api.console.page import Page, Part, Section, Values, View
 from dwd.base.units import natural_sort_key
 

@@ -1,7 +1,5 @@
 """The pages that manage named IAM policies, and attach them to users, groups and roles."""
 
-from __future__ import annotations
-
 from dwd.api.console.formats import url
 from dwd.api.console.page import Arguments, Done, Page, Part, Section, Values, View
 from dwd.api.console.pages.lists import paginate

@@ -1,7 +1,5 @@
 """The regions page, which shows connectivity, replication lag and past failovers."""
 
-from __future__ import annotations
-
 from dwd.api.console.page import Page, Part, Section, Values, View
 from dwd.api.console.pages.lists import ignore_not_found
 from dwd.api.console.pages.trends import build_trend_part

@@ -1,7 +1,5 @@
 """The page that manages the IAM roles that applications assume, and lists the OIDC providers that roles trust."""
 
-from __future__ import annotations
-
 from dwd.api.console.page import Arguments, Done, Page, Part, Section, Values, View
 from dwd.api.console.pages.lists import paginate
 from dwd.api.console.pages.policies import ATTACHING

@@ -1,7 +1,5 @@
 """Deletes the objects or versions that are selected in a listing."""
 
-from __future__ import annotations
-
 from base64 import urlsafe_b64decode, urlsafe_b64encode
 from collections.abc import Awaitable, Callable, Mapping
 

@@ -1,7 +1,5 @@
 """The pages that show the cluster's settings, where each value comes from, and who changed what."""
 
-from __future__ import annotations
-
 from dwd.api.console.page import Page, Part, Section, Values, View
 from dwd.api.console.pages.lists import ROWS, paginate
 from dwd.base.units import natural_sort_key

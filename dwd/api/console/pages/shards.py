@@ -1,7 +1,5 @@
 """The pages that show each metadata shard's load, most requested keys and load forecast."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

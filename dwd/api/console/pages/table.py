@@ -1,7 +1,5 @@
 """All pages of the console. Pages with the same section and rank appear in the menu in this order."""
 
-from __future__ import annotations
-
 from dwd.api.console.page import Page
 from dwd.api.console.pages import (
     access,

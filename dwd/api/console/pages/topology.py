@@ -1,7 +1,5 @@
 """The page that shows the failure domains and the impact of losing each."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import field
 from typing import Any

@@ -1,7 +1,5 @@
 """Builds a page section that graphs the history of one gauge metric, with a line for each value of a label."""
 
-from __future__ import annotations
-
 from dwd.api.console.graph import Graph, Line, Unit
 from dwd.api.console.history import SPANS, parse_time_range, query_history
 from dwd.api.console.page import Part, Values, View

@@ -1,7 +1,5 @@
 """The pages that manage users, their access keys, and groups."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.api.console.formats import url, with_query

@@ -3,8 +3,6 @@
 Requests are given as fields, and replies are the protobuf messages themselves, which templates read directly.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Mapping
 from copy import copy

@@ -1,7 +1,5 @@
 """The Console service, which creates one-time links for signing in to the web console."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from dwd.api.admin.context import AdminContext

@@ -1,7 +1,5 @@
 """A user's pages of one bucket and of one object. They use the operators' templates."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial

@@ -3,8 +3,6 @@
 folders.js counts and deletes a folder page by page, so that each request is short and the page can show the progress.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from dwd.api.console.forms.fields import make_form_error

@@ -1,7 +1,5 @@
 """The first page of a user, with their buckets, folders and quota."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 

@@ -8,8 +8,6 @@ What they manage depends on how they signed in:
 * Through OIDC: only temporary credentials, since no provider reports that somebody has left.
 """
 
-from __future__ import annotations
-
 from dwd.api.admin import users
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.rpc.browsing import get_local_endpoint

@@ -4,8 +4,6 @@ After a sign-in with a key, these are the links of that key and of its child key
 rights, and their links may name objects that this key must not learn of.
 """
 
-from __future__ import annotations
-
 from dwd.api.admin.rpc.browsing import REVOKED_MAX, revoke_share_link
 from dwd.api.console.page import Arguments, Done
 from dwd.api.console.pages.lists import paginate

@@ -8,8 +8,6 @@ Invariants:
 * A job has no rights of its own. It looks the credentials up again for each page of its plan.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import field, replace
 from functools import partial

@@ -3,8 +3,6 @@
 Policies, the middleware and access logs see them as the user's own, with the browser's address and TLS version.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

@@ -3,8 +3,6 @@
 Invariant: a session has no rights of its own. It holds S3 credentials, which are looked up again on every request.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections import OrderedDict
 from collections.abc import Callable, Mapping

@@ -1,7 +1,5 @@
 """Turns an access key or an ID token into the S3 credentials of a console session."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import math

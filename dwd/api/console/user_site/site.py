@@ -5,8 +5,6 @@ Invariant: such a request reaches only ROUTES. A page that is added for operator
 These pages have no event stream, which would hold a connection of the admin listener for each open tab.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from dataclasses import replace

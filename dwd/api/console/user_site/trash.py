@@ -4,8 +4,6 @@
 are never read. A folder is restored by the job trash.restore, which the browser follows.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 from urllib.parse import quote, unquote

@@ -1,7 +1,5 @@
 """Streams a user's file into an object. A large file becomes a multipart upload, since one PUT takes only 5 GiB."""
 
-from __future__ import annotations
-
 import base64
 import math
 import zlib

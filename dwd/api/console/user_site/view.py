@@ -1,7 +1,5 @@
 """The types with which the users' pages are declared and written."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import field, replace
 

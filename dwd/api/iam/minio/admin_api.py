@@ -3,8 +3,6 @@
 Invariant: the signature, the grant and the middleware's checks come before the body is read or a key is derived.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -1,7 +1,5 @@
 """Defines `AdminCall`, through which a route reads its arguments and reaches the IAM API's actions."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 

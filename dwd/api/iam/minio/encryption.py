@@ -3,8 +3,6 @@
 salt (32) | algorithm (1) | nonce (8) | a stream of `dwd.base.formats.sio`
 """
 
-from __future__ import annotations
-
 import hashlib
 import secrets
 

@@ -4,8 +4,6 @@ Invariants: a key that callers make for themselves is a child key, so it never h
 that was revoked for the same ID.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from typing import Any, Literal

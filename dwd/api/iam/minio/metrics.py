@@ -3,8 +3,6 @@
 Source: MinIO's cmd/metrics-v2.go, cmd/metrics-v3*.go and cmd/jwt.go.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Iterator

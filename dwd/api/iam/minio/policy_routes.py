@@ -4,8 +4,6 @@ MinIO lets a script redefine a built-in policy. Here the new document becomes th
 built-in one's place in all admin calls.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 

@@ -1,7 +1,5 @@
 """The calls of `mc admin info` and `mc quota`."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 from pydantic import Field

@@ -1,7 +1,5 @@
 """The calls of `mc admin user` and `mc admin group`. A MinIO user is a user plus a key with the user's name as ID."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Literal
 

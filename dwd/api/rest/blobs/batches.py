@@ -1,7 +1,5 @@
 """Gets or deletes many blobs in one request, a few at a time."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 from collections.abc import AsyncGenerator, Callable, Coroutine, Sequence

@@ -1,7 +1,5 @@
 """Lists, creates and deletes the buckets of an application."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """DELETE /api/v1/blobs/{bucket}/{key} deletes a blob. It succeeds even if the blob does not exist."""
 
-from __future__ import annotations
-
 from dwd.api.rest.blobs.metadata import BLOB_PATH, BUCKET, IDEMPOTENCY_KEY, IF_MATCH, KEY, VERSION, version_header
 from dwd.api.rest.core.operations import BLOBS, Answer, Operation
 from dwd.api.rest.core.routing import Template

@@ -1,7 +1,5 @@
 """GET /api/v1/blobs/{bucket}/{key} returns a blob's content, or a range of it. HEAD returns only its headers."""
 
-from __future__ import annotations
-
 from dwd.api.rest.blobs.metadata import BLOB_PATH, BUCKET, IF_MATCH, KEY, VERSION, blob_headers
 from dwd.api.rest.core.operations import BLOBS, BYTES, OCTETS, Answer, Content, Location, Operation, Parameter
 from dwd.api.rest.core.routing import Template

@@ -3,8 +3,6 @@
 `X-Meta-NAME` here and `x-amz-meta-NAME` in S3 refer to the same user metadata.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from dwd.api.rest.core.models import Document

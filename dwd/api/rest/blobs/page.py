@@ -1,7 +1,5 @@
 """GET /api/v1/blobs/{bucket} lists the blobs of a bucket, one page at a time."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from pydantic import Field

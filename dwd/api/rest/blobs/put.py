@@ -1,7 +1,5 @@
 """PUT /api/v1/blobs/{bucket}/{key} streams the request body into a blob."""
 
-from __future__ import annotations
-
 from dwd.api.rest.blobs.metadata import (
     BLOB_PATH,
     BUCKET,

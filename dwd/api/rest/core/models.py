@@ -1,7 +1,5 @@
 """Pydantic models for query strings and JSON bodies. One declaration both validates and documents the input."""
 
-from __future__ import annotations
-
 import ast
 import inspect
 import sys

@@ -1,7 +1,5 @@
 """Builds the OpenAPI document from the operations' declarations. Source: OpenAPI 3.1.0."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from dwd.api.rest.core.models import Problem, schemas_of

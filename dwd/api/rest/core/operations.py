@@ -4,8 +4,6 @@ Schemas are JSON Schema (2020-12), which OpenAPI 3.1 accepts unchanged. Named sc
 are referenced elsewhere.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import field
 from enum import Enum

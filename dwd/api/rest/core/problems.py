@@ -6,8 +6,6 @@ operators see the text of internal errors: an application learns what to do, not
 Source: RFC 9457 (members, `about:blank`), RFC 9110 section 15 (statuses).
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from typing import Any

@@ -12,8 +12,6 @@ Source: the comments of google/api/http.proto ("Path template syntax").
 Hazard: a colon ends a `{name}`, so a colon inside a value must be sent as %3A.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from functools import cached_property

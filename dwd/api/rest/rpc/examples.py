@@ -1,7 +1,5 @@
 """Example request bodies for the OpenAPI document, by the name of the admin API method."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -4,8 +4,6 @@ A response includes every field, and later versions may add more. A request may 
 not include unknown ones.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from google.protobuf.descriptor import Descriptor, FieldDescriptor

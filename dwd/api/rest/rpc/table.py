@@ -5,8 +5,6 @@ The endpoints use the same servicers and access rules (`dwd.api.plugins.access`)
 Source: google/api/http.proto. Fields that are not in the path come in the body, or in the query if there is no body.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import AsyncGenerator, Iterable, Iterator, Mapping

@@ -3,8 +3,6 @@
 Source: AWS "Amazon S3 server access log format", PutBucketLogging.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import asdict

@@ -3,8 +3,6 @@
 Source: AWS PutBucketAcl, PutObjectAcl, GetObjectAcl.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

@@ -3,8 +3,6 @@
 Source: AWS GetObjectAttributes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from dwd.api.s3.core.documents import checksum_elements

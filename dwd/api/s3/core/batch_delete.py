@@ -3,8 +3,6 @@
 Source: AWS DeleteObjects (at most 1,000 keys a request).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from dwd.api.s3.core.conditions import parse_condition

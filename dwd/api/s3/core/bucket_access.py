@@ -3,8 +3,6 @@
 Source: AWS PutBucketOwnershipControls, PutPublicAccessBlock, GetBucketPolicyStatus.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from dwd.base.errors import InvalidArgument

@@ -15,8 +15,6 @@ Source: AWS "Signature calculations: transferring payload in multiple chunks". A
 chunk but the last (InvalidChunkSizeError). This decoder requires only an average of 1 KiB.
 """
 
-from __future__ import annotations
-
 from enum import Enum
 
 from dwd.api.s3.core.payload import PUT_BYTES_MAX

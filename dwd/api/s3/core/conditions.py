@@ -6,8 +6,6 @@ makes the check and the write one atomic step. Preconditions on a copy's source 
 Source: RFC 9110 section 13.2.2 (order of evaluation), AWS "Conditional reads", "Conditional writes".
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import Enum
 

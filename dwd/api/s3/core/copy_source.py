@@ -3,8 +3,6 @@
 Source: AWS CopyObject, UploadPartCopy.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from dwd.api.s3.core.conditions import parse_etags, parse_http_date_ms

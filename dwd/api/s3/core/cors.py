@@ -3,8 +3,6 @@
 Source: AWS PutBucketCors, "Using cross-origin resource sharing"; the Fetch standard, "CORS protocol".
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping, Sequence

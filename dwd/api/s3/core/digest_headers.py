@@ -3,8 +3,6 @@
 Source: AWS "Checking object integrity in Amazon S3".
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from dwd.base.errors import InvalidArgument

@@ -3,8 +3,6 @@
 Source: AWS API reference, the response syntax of each operation.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 from contextlib import suppress

@@ -7,8 +7,6 @@ ignored.
 Source: AWS PutObject, "Using server-side encryption with customer-provided keys", PutBucketEncryption.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import hashlib

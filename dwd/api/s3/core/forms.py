@@ -10,8 +10,6 @@ Invariants:
 Source: RFC 7578, RFC 2046 section 5.1.1; AWS "POST Object".
 """
 
-from __future__ import annotations
-
 import re
 from email.message import Message
 from email.utils import collapse_rfc2231_value

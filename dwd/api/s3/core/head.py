@@ -5,8 +5,6 @@ bytes. `key` is the percent-decoded path, and is never normalized: "a//b" and "a
 Source: AWS "Virtual hosting of buckets", RFC 9112 section 3.2 (request target forms).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 

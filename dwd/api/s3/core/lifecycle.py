@@ -6,8 +6,6 @@ monthly. dwd also accepts several filter conditions outside an <And> element, an
 Source: AWS PutBucketLifecycleConfiguration, GetBucketLifecycleConfiguration.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator, Set
 from dataclasses import replace

@@ -3,8 +3,6 @@
 Source: AWS, "Lifecycle configuration elements", "Supported lifecycle transitions".
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from itertools import pairwise
 

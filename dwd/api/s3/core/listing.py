@@ -6,8 +6,6 @@ only if the request has a paging parameter, a prefix or a region.
 Source: AWS ListObjects, ListObjectsV2, ListBuckets.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from dwd.api.s3.core.documents import checksum_tag, decode_token, encode_token, etag_element, render_owner

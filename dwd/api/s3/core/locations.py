@@ -6,8 +6,6 @@ response.
 Source: RFC 7239 (Forwarded); RFC 3986 section 5.2.4 (dot segments); AWS "POST Object".
 """
 
-from __future__ import annotations
-
 import re
 import string
 from collections.abc import Mapping

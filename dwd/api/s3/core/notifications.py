@@ -1,7 +1,5 @@
 """Parses and renders the XML of notification rules. Source: AWS PutBucketNotificationConfiguration."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import replace

@@ -5,8 +5,6 @@ an unsupported kind of encryption would believe that its object is encrypted tha
 Source: AWS PutObject, GetObject; "User-defined object metadata" (2 KiB, lower-case names).
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from dwd.api.s3.core.encryption import OFFERED as ENCRYPTION

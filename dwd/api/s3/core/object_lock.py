@@ -3,8 +3,6 @@
 Source: AWS PutObjectLockConfiguration, PutObjectRetention, PutObjectLegalHold; "Locking objects with Object Lock".
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from dwd.base.errors import InvalidArgument

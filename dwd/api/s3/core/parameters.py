@@ -1,7 +1,5 @@
 """Declares and validates the numeric and enumerated parameters of S3 requests."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from dwd.base.limits import LIST_PAGE_MAX, OBJECT_BYTES_MAX

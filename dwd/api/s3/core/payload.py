@@ -3,8 +3,6 @@
 Source: AWS "Signature calculations: transferring payload in multiple chunks" and "... with trailing checksums".
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import Enum
 

@@ -4,8 +4,6 @@ Invariant: memory use depends on the bytes queued, not on the number of pieces, 
 piece has about 250 bytes of overhead, so a client that sent single bytes could otherwise exhaust the memory.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable
 

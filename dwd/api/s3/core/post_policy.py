@@ -3,8 +3,6 @@
 Source: AWS "Creating an HTML form (using AWS Signature Version 4)", "POST policy".
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import hmac

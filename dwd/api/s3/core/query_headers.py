@@ -7,8 +7,6 @@ overrides a parameter, except for the names in `_MAY_DIFFER`.
 Source: AWS "Authenticating Requests: Using Query Parameters"; aws/aws-sdk#480 for checksums.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 

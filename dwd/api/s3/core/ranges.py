@@ -3,8 +3,6 @@
 Source: RFC 9110 section 14.2. As on AWS, multiple, non-byte or malformed ranges select the whole object.
 """
 
-from __future__ import annotations
-
 from dwd.base.errors import InvalidArgument
 from dwd.base.numbers import parse_number
 from dwd.objects.core.ranges import RangeRequest

@@ -3,8 +3,6 @@
 Source: AWS PutBucketReplication, GetBucketReplication.
 """
 
-from __future__ import annotations
-
 import re
 
 from dwd.base.errors import InvalidArgument

@@ -10,8 +10,6 @@ Hazard: if AWS adds a sub-resource that this module does not list, it may be ign
 plain GET, PUT or DELETE then runs instead. A test therefore compares the list with botocore's.
 """
 
-from __future__ import annotations
-
 from enum import Enum
 
 from dwd.api.s3.core.head import RequestHead

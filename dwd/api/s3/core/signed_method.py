@@ -4,8 +4,6 @@ Download tools send HEAD to links that are signed for GET, and caching proxies t
 refused, but its signer knew the secret, so it must not count as a guess.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace

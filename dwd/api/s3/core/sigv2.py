@@ -8,8 +8,6 @@ none. So `verification.Verifier` refuses a body with signed chunks.
 Source: AWS "Signing and authenticating REST requests (AWS signature version 2)", query string authentication.
 """
 
-from __future__ import annotations
-
 import base64
 import hmac
 from contextlib import suppress

@@ -10,8 +10,6 @@ Source: AWS "Authenticating Requests: Using the Authorization Header" and "... U
 is encoded once and never normalized.
 """
 
-from __future__ import annotations
-
 import hmac
 from collections.abc import Mapping
 from dataclasses import replace

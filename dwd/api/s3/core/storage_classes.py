@@ -7,8 +7,6 @@ time is that of the restored copy if one really exists, and otherwise is far in 
 Source: AWS PutObject, HeadObject (x-amz-restore), RestoreObject.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import lru_cache
 

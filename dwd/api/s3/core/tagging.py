@@ -3,8 +3,6 @@
 Source: AWS PutObjectTagging, PutBucketTagging; "Categorizing your storage using tags" for the limits.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from urllib.parse import parse_qsl, urlencode
 

@@ -3,8 +3,6 @@
 Source: AWS CompleteMultipartUpload, ListParts, ListMultipartUploads.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from dwd.api.s3.core.digest_headers import parse_checksum_kind

@@ -7,8 +7,6 @@ Source: AWS "Signature calculations: transferring payload in multiple chunks (ch
 strings to sign.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 from collections.abc import Mapping, Sequence

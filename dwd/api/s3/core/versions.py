@@ -3,8 +3,6 @@
 Source: AWS ListObjectVersions, PutBucketVersioning, GetBucketVersioning.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from dwd.api.s3.core.documents import etag_element, render_owner

@@ -4,8 +4,6 @@ A bucket may also be named minio. So a request counts as a probe only if it is u
 request counts as an admin call only if an admin client sent it.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 

@@ -3,8 +3,6 @@
 Invariant: policies see the same headers as handlers, so an empty header cannot satisfy a condition and then be dropped.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping
 from dataclasses import replace

@@ -3,8 +3,6 @@
 Invariant: keys are normalized before authorization, so policies and the audit log see the key that is stored.
 """
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from dataclasses import replace

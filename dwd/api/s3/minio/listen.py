@@ -4,8 +4,6 @@ Invariant: the credential and its rights are checked again before each write. Wh
 then learn the reason.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator
 from contextlib import suppress
 from dataclasses import replace

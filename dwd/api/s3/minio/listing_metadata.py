@@ -3,8 +3,6 @@
 Invariants: list permission alone reveals no metadata or tags. Each object is authorized and audited as in HeadObject.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from contextlib import suppress

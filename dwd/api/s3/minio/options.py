@@ -3,8 +3,6 @@
 Source: MinIO's internal/http/headers.go, cmd/api-router.go and cmd/object-api-options.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from dwd.api.s3.core.head import RequestHead

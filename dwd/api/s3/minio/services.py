@@ -1,7 +1,5 @@
 """Defines what MinIO's admin calls and event listeners need from a node. Gateway workers forward both."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Any
 

@@ -1,7 +1,5 @@
 """Handles the requests that get and set the access control lists of buckets and objects."""
 
-from __future__ import annotations
-
 from dwd.api.s3.core.access_lists import DOCUMENT_BYTES_MAX, acl_document, read_acl_document, read_acl_headers
 from dwd.api.s3.exchange import Exchange, Reply, xml_reply
 from dwd.base.errors import InvalidArgument

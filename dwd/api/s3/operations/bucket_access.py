@@ -1,7 +1,5 @@
 """Handles the requests for a bucket's policy, its ownership controls and its public access block."""
 
-from __future__ import annotations
-
 from dwd.api.s3.core.bucket_access import (
     DOCUMENT_BYTES_MAX,
     ownership_document,

@@ -1,7 +1,5 @@
 """Handles the requests that get, set and delete a bucket's CORS rules, lifecycle rules, logging settings and tags."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Handles the requests that get and set a bucket's event notification rules, at /bucket?notification."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from dwd.api.s3.core.notifications import read_rules, rules_document

@@ -3,8 +3,6 @@
 Source: AWS "POST Object".
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import nullcontext
 from dataclasses import replace

@@ -3,8 +3,6 @@
 It also serves the settings that are the same for every bucket, such as the location.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from dwd.api.s3.core.encryption import bucket_encryption_document, read_bucket_encryption

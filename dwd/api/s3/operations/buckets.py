@@ -1,7 +1,5 @@
 """Lists, inspects, deletes and creates buckets."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 

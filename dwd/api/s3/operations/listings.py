@@ -1,7 +1,5 @@
 """Lists a bucket's objects, versions and multipart uploads."""
 
-from __future__ import annotations
-
 from dwd.api.s3.core.listing import ListQuery, read_list_query, render_object_listing
 from dwd.api.s3.core.routing import Operation
 from dwd.api.s3.core.storage_classes import wants_restore_status

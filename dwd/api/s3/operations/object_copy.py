@@ -1,7 +1,5 @@
 """Handles CopyObject, which is a PUT /bucket/key with the header x-amz-copy-source. Source: AWS CopyObject."""
 
-from __future__ import annotations
-
 from dwd.api.s3.copy_plus import resolve_plus_signs
 from dwd.api.s3.core.access_lines import Touched
 from dwd.api.s3.core.access_lists import read_acl_headers

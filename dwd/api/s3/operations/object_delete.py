@@ -1,7 +1,5 @@
 """Deletes one object or many: DeleteObject and DeleteObjects."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.api.s3.core.access_lines import Touched

@@ -1,7 +1,5 @@
 """Handles GetObject (GET /bucket/key), which returns an object or a range of it. Source: AWS GetObject."""
 
-from __future__ import annotations
-
 from dwd.api.s3.core.conditions import read_conditions
 from dwd.api.s3.core.object_headers import response_overrides
 from dwd.api.s3.exchange import Exchange, Reply

@@ -1,7 +1,5 @@
 """Reads object metadata: HeadObject and GetObjectAttributes."""
 
-from __future__ import annotations
-
 from dwd.api.s3.core.attributes import attributes_document, read_attributes_query
 from dwd.api.s3.core.conditions import ReadResult, read_conditions
 from dwd.api.s3.core.encryption import parse_customer_key, reject_sse_headers

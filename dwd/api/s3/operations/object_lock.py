@@ -1,7 +1,5 @@
 """Handles Object Lock requests: a bucket's lock configuration, and an object's retention and legal hold."""
 
-from __future__ import annotations
-
 from dwd.api.s3.core.object_lock import (
     hold_document,
     read_hold,

@@ -5,8 +5,6 @@ Archived objects are always readable in dwd. So a restore only copies back data 
 Source: AWS RestoreObject, which returns 202 while a copy is being made and 200 if it exists.
 """
 
-from __future__ import annotations
-
 from dwd.api.s3.core.storage_classes import ARCHIVES, parse_restore_days
 from dwd.api.s3.exchange import Exchange, Reply
 from dwd.base.errors import Conflict

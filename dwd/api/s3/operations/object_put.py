@@ -1,7 +1,5 @@
 """Handles PutObject (PUT /bucket/key), which stores an object. Source: AWS PutObject, "Conditional writes"."""
 
-from __future__ import annotations
-
 from dwd.api.s3.core.access_lists import read_acl_headers
 from dwd.api.s3.core.conditions import parse_write_condition
 from dwd.api.s3.core.digest_headers import checksum_headers

@@ -1,7 +1,5 @@
 """Handles GetObjectTagging, PutObjectTagging and DeleteObjectTagging."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial

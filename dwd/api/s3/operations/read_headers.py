@@ -3,8 +3,6 @@
 Source: AWS GetObject, HeadObject.
 """
 
-from __future__ import annotations
-
 from dwd.api.s3.core.digest_headers import checksum_headers
 from dwd.api.s3.core.encryption import OFFERED, encryption_headers, parse_customer_key, reject_sse_headers
 from dwd.api.s3.core.lifecycle import expiry_headers

@@ -1,7 +1,5 @@
 """Maps each S3 operation to its handler."""
 
-from __future__ import annotations
-
 from dwd.api.s3.core.routing import Operation
 from dwd.api.s3.exchange import Handler
 from dwd.api.s3.minio.endpoints import handle_admin

@@ -1,7 +1,5 @@
 """Reads the metadata, tags, Object Lock settings, storage class and encryption of a request that stores an object."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

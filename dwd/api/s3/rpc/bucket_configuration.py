@@ -1,7 +1,5 @@
 """The admin API's BucketConfiguration service, which reads and sets S3's bucket configuration documents."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace

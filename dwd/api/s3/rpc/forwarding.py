@@ -4,8 +4,6 @@ That region gets the request as the client sent it. It verifies the signature an
 itself.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress

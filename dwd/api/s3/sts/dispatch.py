@@ -1,7 +1,5 @@
 """Separates the requests of the IAM API from those of STS, and renders their errors. `dwd.api.iam` answers them."""
 
-from __future__ import annotations
-
 import hashlib
 
 from dwd.api.s3.core.sigv4 import is_signed_for_iam

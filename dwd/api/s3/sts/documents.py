@@ -3,8 +3,6 @@
 Source: AWS Security Token Service API Reference, version 2011-06-15.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from urllib.parse import parse_qsl

@@ -3,8 +3,6 @@
 This handler authenticates them itself, because the signature covers the body and some actions are unsigned.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping
 from typing import TYPE_CHECKING

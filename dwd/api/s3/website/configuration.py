@@ -3,8 +3,6 @@
 Source: AWS PutBucketWebsite, "Configuring a webpage redirect".
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping
 from functools import lru_cache

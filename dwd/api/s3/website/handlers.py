@@ -5,8 +5,6 @@ Invariant: website requests are anonymous and read-only. Each object read is aut
 Source: AWS "Website endpoints", "Configuring an index document".
 """
 
-from __future__ import annotations
-
 import string
 from collections.abc import Mapping
 from contextlib import suppress

@@ -3,8 +3,6 @@
 Source: ArcSight "Implementing Common Event Format", version 0: the header, its escapes, and the extension's keys.
 """
 
-from __future__ import annotations
-
 from dwd.base.formats.audit.events import Outcome
 from dwd.base.formats.audit.records import Record
 from dwd.base.ids import hex_id

@@ -1,7 +1,5 @@
 """Defines the copy of an audit record that a command of the control group stores with the change it describes."""
 
-from __future__ import annotations
-
 from dwd.base.frozen import frozen
 
 KIND = "audit.copy"

@@ -1,7 +1,5 @@
 """Says which regions an audit query does not cover. Each region records only the requests that it serves."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from dwd.base.regions import Federation

@@ -8,8 +8,6 @@ Invariant: an event has exactly one encoding, so `encode_event(decode_event(body
 Hazard: nothing here looks for secrets. The caller must leave out secrets and the contents of objects.
 """
 
-from __future__ import annotations
-
 import hashlib
 import struct
 from dataclasses import fields

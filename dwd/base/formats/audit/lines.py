@@ -3,8 +3,6 @@
 `dwd.base.formats.audit.verifier` describes the format, and reads it.
 """
 
-from __future__ import annotations
-
 import csv
 import io
 import json

@@ -3,8 +3,6 @@
 Source: RFC 9162, section 2.1.1, which is the tree of RFC 6962.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from hashlib import sha256
 

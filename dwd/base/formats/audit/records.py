@@ -8,8 +8,6 @@ the Merkle tree as well.
 Source: RFC 9162, section 2.1.1, for the zero byte.
 """
 
-from __future__ import annotations
-
 import struct
 from dataclasses import field
 from hashlib import sha256

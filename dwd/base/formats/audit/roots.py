@@ -6,8 +6,6 @@
 Invariant: roots leave no gaps. Each root starts right after the previous root's range, and includes that root's digest.
 """
 
-from __future__ import annotations
-
 import struct
 from hashlib import sha256
 

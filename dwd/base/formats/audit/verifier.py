@@ -17,8 +17,6 @@ Invariant: this file imports nothing from dwd, because it is copied to machines 
 Source: RFC 9162, sections 2.1.1 and 2.1.3.2.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import re

@@ -6,8 +6,6 @@ implicit rules apply, and no embedding level exceeds 2.
 Source: Unicode Standard Annex 9. The comments give the numbers of its rules.
 """
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from collections.abc import Callable, Sequence

@@ -5,8 +5,6 @@ Such a glyph can come from any kind of font file. It maps back to its characters
 Source: ISO 32000-1, 9.6.5 (Type 3 fonts) and 9.10.3 (ToUnicode).
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import groupby
 from typing import Any

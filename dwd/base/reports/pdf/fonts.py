@@ -1,7 +1,5 @@
 """Finds a system font for a text, and shapes the text with HarfBuzz. Lengths are thousandths of the font size."""
 
-from __future__ import annotations
-
 import os
 import re
 import unicodedata

@@ -5,8 +5,6 @@ font has, is printed as its code point in Courier. Nothing else uses Courier, so
 code point.
 """
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from collections.abc import Iterator

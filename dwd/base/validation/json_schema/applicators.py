@@ -3,8 +3,6 @@
 Source: JSON Schema Core 2020-12, section 10.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 
 from dwd.base.frozen import frozen

@@ -3,8 +3,6 @@
 Source: JSON Schema Validation 2020-12, section 6.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from fractions import Fraction
 from typing import TypeGuard

@@ -3,8 +3,6 @@
 Source: JSON Schema Core 2020-12, sections 8 to 10.
 """
 
-from __future__ import annotations
-
 import difflib
 from collections.abc import Mapping
 from urllib.parse import unquote

@@ -4,8 +4,6 @@ Draft 2020-12 is supported, except anchors, dynamic references, `unevaluatedItem
 References must stay within the schema, so nothing is fetched. As in the standard, `format` is only an annotation.
 """
 
-from __future__ import annotations
-
 from dwd.base.errors import InvalidArgument
 from dwd.base.validation.json_read import Json
 from dwd.base.validation.json_schema.reader import Reader

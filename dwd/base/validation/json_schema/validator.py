@@ -4,8 +4,6 @@ Hazard: with recursive schemas the steps can double with every level of the docu
 bytes would keep the validator busy for years.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any

@@ -1,7 +1,5 @@
 """Compares values by JSON Schema's rules: 1 equals 1.0, but true does not equal 1."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 
 from dwd.base.validation.json_read import Json

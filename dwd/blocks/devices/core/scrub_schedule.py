@@ -9,8 +9,6 @@ keep a rotating disk within a yearly budget. Such a disk is also read at a minim
 passes.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.base.daily_window import ALWAYS, DailyWindow

@@ -14,8 +14,6 @@ detectable. If a read fails or the two differ, the fault may pass, so the fragme
 Invariant: a volume is removed only when the device's fragment index no longer references it.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, field

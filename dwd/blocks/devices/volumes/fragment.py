@@ -15,8 +15,6 @@ The header names the block and its redundancy scheme. A reader can therefore det
 before it uses the data. Each page has its own checksum, so a range read verifies only the pages that it touches.
 """
 
-from __future__ import annotations
-
 import struct
 from array import array
 from collections.abc import Iterable, Sequence

@@ -24,8 +24,6 @@ Hazard: apsw holds the interpreter lock while it closes a connection or leaves `
 write to disk, because a hung disk would then stop every thread of the process.
 """
 
-from __future__ import annotations
-
 import contextlib
 import threading
 from collections import OrderedDict, defaultdict

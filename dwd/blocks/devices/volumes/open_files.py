@@ -7,8 +7,6 @@ Hazard: the next file opened reuses a closed file's descriptor, so a remaining r
 Threads: any thread may call any method.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

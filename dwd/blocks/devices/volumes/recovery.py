@@ -13,8 +13,6 @@ Hazard: after a process crash, the page cache can hold batches that were never s
 therefore synced and dropped from the cache before it is scanned.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterable, Iterator
 from pathlib import Path

@@ -3,8 +3,6 @@
 A hard disk reads a megabyte in less time than it takes to seek, and every read costs a system call on any disk.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from mmap import PAGESIZE
 

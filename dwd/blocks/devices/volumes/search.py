@@ -8,8 +8,6 @@ Invariant: the search moves past a volume only after reading all of it without a
 A damaged range could hide a deleted fragment, so it counts as a match.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator
 

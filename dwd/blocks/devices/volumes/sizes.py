@@ -10,8 +10,6 @@ A small device gets small volumes, such as 16 MiB volumes on a 128 MiB device. O
 volume being written would take up most of the device.
 """
 
-from __future__ import annotations
-
 from dwd.base.errors import InvariantViolation
 from dwd.base.frozen import frozen
 from dwd.base.units import GIB, MIB

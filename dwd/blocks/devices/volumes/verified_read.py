@@ -1,7 +1,5 @@
 """Reads a fragment from the location that the device's index gives, and verifies its identity and checksums."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from dwd.base.errors import Corrupt

@@ -12,8 +12,6 @@ Invariants:
 Threads: methods are called on the event loop. File and index operations run on `pool`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Sequence

@@ -11,8 +11,6 @@ The failure domain is normally the node. A layout may put so many of a block's f
 could never survive losing that node. The failure domain is then the device (`dwd.blocks.placement.core.substitutes`).
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence, Set
 from dataclasses import replace

@@ -4,8 +4,6 @@ The rates assume that the lost devices were full. They then follow from the topo
 without asking another. A device that was half full is rebuilt in half the time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from dwd.base.ids import DeviceId

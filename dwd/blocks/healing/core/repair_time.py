@@ -4,8 +4,6 @@ The shard leaders share the cost of the rows and fragments. The bytes take as lo
 for its part. The rates are those of ordinary hardware; running work replaces them with measured ones.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import field

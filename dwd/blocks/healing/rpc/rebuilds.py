@@ -1,7 +1,5 @@
 """The client and server of the gRPC service dwd.blocks.v1.Rebuilds, which carries rebuild requests."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import grpc

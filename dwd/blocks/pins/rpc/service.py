@@ -1,7 +1,5 @@
 """The client and server of the gRPC service dwd.blocks.v1.Pins, which reports the blocks that running reads need."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import grpc

@@ -1,7 +1,5 @@
 """Computes how much data fits on a set of devices, after redundancy."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Collection, Mapping
 

@@ -43,8 +43,6 @@ fewer fragments, so they are just as durable but use more space. Weaker profiles
 only if the bucket allows that. A fallback is never a single copy, but see `dwd.blocks.placement.one_node_writes`.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 
 from dwd.base.errors import InvalidArgument

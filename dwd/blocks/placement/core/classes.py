@@ -9,8 +9,6 @@ An operator may assign a specific profile to any class except STANDARD.
 Source: AWS PutObject (x-amz-storage-class).
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.base.errors import InvalidArgument

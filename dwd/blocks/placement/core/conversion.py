@@ -8,8 +8,6 @@ Invariants:
 * A conversion never lowers the failures tolerated, unless the layout has too few devices for the block.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 
 from dwd.base.policy import AUTO, Goal, Policy, Tier

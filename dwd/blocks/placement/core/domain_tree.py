@@ -14,8 +14,6 @@ Targets are exact only for the fragment counts of the redundancy profiles in use
 Exact targets at every rank would move data needlessly where domains have unequal sizes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 

@@ -5,8 +5,6 @@ of nodes and devices in each zone is enough to tell which failures a block survi
 to be examined.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Hashable, Iterable
 from functools import lru_cache

@@ -21,8 +21,6 @@ Version 1 can still be read. It stores the node, zone and rack with each device,
 Invariants: a list never names a device twice. Every list has `width` entries. The device table is sorted by device id.
 """
 
-from __future__ import annotations
-
 import struct
 import zlib
 from array import array

@@ -6,8 +6,6 @@ that loses the most fragments.
 Invariant: a fragment on a device that is already down is counted only once, even if that device's domain fails too.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Hashable, Iterable, Mapping
 from typing import Protocol, assert_never

@@ -3,8 +3,6 @@
 A change can add nodes, remove nodes or devices, and set new weights.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping, Sequence
 from dataclasses import field, replace

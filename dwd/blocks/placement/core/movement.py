@@ -13,8 +13,6 @@ Finding the f domains that together hold the most fragments is the maximum cover
 of the f largest domains gives a cheap upper bound. Combinations are enumerated only if that bound is inconclusive.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Hashable, Iterable, Iterator, Sequence
 from dataclasses import field

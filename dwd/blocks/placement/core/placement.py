@@ -12,8 +12,6 @@ Invariants:
   within 2%. This applies to shares of at least 100 slots, as far as the failure domains allow.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 
 from dwd.base.errors import InvalidArgument

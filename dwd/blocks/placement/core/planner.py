@@ -15,8 +15,6 @@ Source: rendezvous hashing, Thaler & Ravishankar 1998; weights after Schindelhau
 augmenting paths of a bipartite flow (Ford & Fulkerson 1956).
 """
 
-from __future__ import annotations
-
 import hashlib
 import math
 from array import array

@@ -10,8 +10,6 @@ differ in these cases:
   cluster's devices.
 """
 
-from __future__ import annotations
-
 import re
 from enum import Enum
 from functools import lru_cache

@@ -9,8 +9,6 @@ with the scheme's name stores the location. A scheme name therefore always means
 cannot define it differently.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 

@@ -5,8 +5,6 @@ survives fewer node failures. A change is rejected if it lowers the number of to
 new number is below that guarantee. Lower tolerance of zone or rack failures causes only a warning.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import astuple, fields
 

@@ -9,8 +9,6 @@ Invariants: `survives_one_more_loss` considers the final locations of all the bl
 first from the nodes that have the fewest of the block's fragments.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 

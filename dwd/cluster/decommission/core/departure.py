@@ -9,8 +9,6 @@ A departure is refused if it would:
 member that an operator has pinned to the node.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The cluster snapshot from which node changes are planned."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import field
 

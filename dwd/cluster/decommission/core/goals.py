@@ -3,8 +3,6 @@
 A survival goal names the kind of failure domain, such as a node or a zone, whose loss a bucket must survive.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Hashable, Iterator, Mapping
 

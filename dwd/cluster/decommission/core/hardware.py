@@ -1,7 +1,5 @@
 """Describes the cluster's devices for the estimates of repair time."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 
 from dwd.base.ids import DeviceId

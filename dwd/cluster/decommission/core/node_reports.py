@@ -1,7 +1,5 @@
 """The facts that the nodes report about themselves, from which the outcome of a loss is judged."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Mapping
 

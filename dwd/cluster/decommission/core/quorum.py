@@ -1,7 +1,5 @@
 """Predicts how a node's departure affects each Raft group: its new voters, and how many failures it still survives."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import replace
 

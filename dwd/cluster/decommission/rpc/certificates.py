@@ -3,8 +3,6 @@
 A CA rotation uses this to wait until the nodes have switched to the new CA.
 """
 
-from __future__ import annotations
-
 from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId
 from dwd.net.rpc.calls import call

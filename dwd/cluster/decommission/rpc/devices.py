@@ -1,7 +1,5 @@
 """Lists, adds and scrubs the devices of all nodes over gRPC."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 
 from dwd.base.ids import DeviceId, NodeId, hex_id, parse_hex_id

@@ -1,7 +1,5 @@
 """Fetches the state of all Raft groups and devices over gRPC, as `dwctl raft status` and `dwctl cluster status` do."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, DeviceId, GroupId, NodeId, ReplicaId, parse_hex_id

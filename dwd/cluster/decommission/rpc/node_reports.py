@@ -1,7 +1,5 @@
 """Decodes the facts that the survival model needs from the nodes' status replies."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Iterable, Mapping, Sequence
 

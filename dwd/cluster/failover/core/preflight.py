@@ -13,8 +13,6 @@ Two more conditions must hold, but `--force` overrides them:
 * Every block is stored where its layout says. The readability check assumes this.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 
 from dwd.base.frozen import frozen

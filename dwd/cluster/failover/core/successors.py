@@ -3,8 +3,6 @@
 It uses the same planner as the leader balancer, so that the balancer does not undo the leadership transfers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 
 from dwd.base.ids import NodeId

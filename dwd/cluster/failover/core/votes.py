@@ -1,7 +1,5 @@
 """Plans how the only voter of two nodes hands its votes to its metadata mirror, before it is shut down."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Asks a node whether clients still use it."""
 
-from __future__ import annotations
-
 from dwd.base.ids import NodeId
 from dwd.net.rpc.calls import call
 from dwd.net.rpc.channels import Channels

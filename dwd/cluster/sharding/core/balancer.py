@@ -11,8 +11,6 @@ Invariants:
 * If an action is deferred for the same reason as before, the decision is not recorded again.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from itertools import pairwise, zip_longest

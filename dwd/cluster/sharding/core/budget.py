@@ -4,8 +4,6 @@ A former leader whose clock was days ahead may have stored times that lie in the
 absolute difference, so such a time does not block changes for days.
 """
 
-from __future__ import annotations
-
 from dwd.base.frozen import frozen
 from dwd.base.units import DAY_SECONDS, HOUR_MS
 

@@ -3,8 +3,6 @@
 The documentation and `dwctl shard mode explain` show the values in `CRITERIA`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import StrEnum
 

@@ -1,7 +1,5 @@
 """Defines a decision to split, merge or move a shard, with the measurements and reasons behind it."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import field, replace
 from enum import StrEnum

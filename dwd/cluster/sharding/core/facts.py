@@ -1,7 +1,5 @@
 """Defines the replicas' reports about shards, and combines them into one view per shard."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 

@@ -10,8 +10,6 @@ Source: Holt 1957 and Winters 1960; Taylor 2003, "Short-term electricity demand 
 exponential smoothing", in its error-correction form.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from dataclasses import replace

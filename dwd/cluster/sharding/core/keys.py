@@ -3,8 +3,6 @@
 Source: a candidate split key is checked against later requests, as in CockroachDB's load-based splitting.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from enum import StrEnum

@@ -4,8 +4,6 @@ A shard has a higher ID than its parents. So of all shards that cover a key, the
 newest rows, and gets the key.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from itertools import pairwise
 

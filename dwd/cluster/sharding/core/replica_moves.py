@@ -7,8 +7,6 @@ Invariants:
 * every move narrows the gap between two nodes, in replicas or in load, so balancing terminates.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace

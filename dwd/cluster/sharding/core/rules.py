@@ -1,7 +1,5 @@
 """Defines the settings of automatic sharding, and computes the split limits from them and the sharding mode."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from dwd.base.frozen import frozen

@@ -1,7 +1,5 @@
 """Decides whether and where a shard is split: for its load, for its size, or for the load that is forecast."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.base.units import format_duration

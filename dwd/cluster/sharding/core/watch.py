@@ -1,7 +1,5 @@
 """The load history that the shard balancer keeps for one shard across measurement windows."""
 
-from __future__ import annotations
-
 import math
 
 from dwd.cluster.sharding.core.decisions import Action, Hold

@@ -4,8 +4,6 @@ Counts and elapsed seconds decay equally, and a rate is their quotient. So a new
 and the current window counts in proportion to its elapsed time.
 """
 
-from __future__ import annotations
-
 from dataclasses import field
 
 from dwd.base.frozen import frozen

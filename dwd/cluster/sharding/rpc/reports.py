@@ -1,7 +1,5 @@
 """Converts shard reports to and from protobuf messages, and fetches them from other nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 
 from dwd.base.ids import GroupId, NodeId

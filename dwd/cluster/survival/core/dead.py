@@ -3,8 +3,6 @@
 The removal job's own safety checks can still refuse.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from dwd.base.frozen import frozen

@@ -6,8 +6,6 @@ The check that a bucket's new goal is achievable assumes that every node is up, 
 desired voters. So neither a failed node nor a membership change in progress affects whether a goal is accepted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 

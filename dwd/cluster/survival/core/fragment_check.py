@@ -9,8 +9,6 @@ Either of two proofs is enough:
 Invariant: without a proof, the outcome is LOST if the layouts show that blocks are lost, and UNKNOWN otherwise.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections.abc import Iterator, Set
 from functools import lru_cache

@@ -10,8 +10,6 @@ Both data and metadata must survive. An object can be used only while two Raft g
 and the control group, which stores the cluster-wide state.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Mapping
 from dataclasses import field, replace
 from enum import StrEnum

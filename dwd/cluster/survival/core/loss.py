@@ -1,7 +1,5 @@
 """Describes what is lost in a failure, including everything that shares a disk with it."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Set
 from functools import cached_property
 

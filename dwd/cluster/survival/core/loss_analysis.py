@@ -7,8 +7,6 @@ fragments may survive less, and `BlockCounts.list_caveats` reports them.
 `what_if` decides the outcome of a loss.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Hashable, Iterable, Mapping
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Finds the worst outcome of losing any one disk, node, rack or zone."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from dwd.base.frozen import frozen

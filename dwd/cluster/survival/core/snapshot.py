@@ -1,7 +1,5 @@
 """A snapshot of the cluster state that determines which failures it survives."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import field

@@ -3,8 +3,6 @@
 Each domain shows its health, its used space, the outcome of its loss, and the redundancy that would remain.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import field
 

@@ -1,7 +1,5 @@
 """The answer to the question "what if this is lost?"."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from enum import StrEnum
 

@@ -9,8 +9,6 @@ Invariants:
   far behind. Without a leader nobody can tell, so the outcome is UNKNOWN.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Set
 from itertools import combinations
 

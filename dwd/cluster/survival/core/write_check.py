@@ -10,8 +10,6 @@ fill.
 Hazard: that estimate treats all data as being of the scheme that stores the most.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Set
 from dataclasses import replace

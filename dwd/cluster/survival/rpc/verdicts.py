@@ -1,7 +1,5 @@
 """Encodes the survival model's verdicts for the admin API."""
 
-from __future__ import annotations
-
 from dwd.base.escaping import quote_for_shell
 from dwd.cluster.survival.core.single_losses import WorstLoss
 from dwd.cluster.survival.core.verdict import Verdict

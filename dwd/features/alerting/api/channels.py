@@ -1,7 +1,5 @@
 """The AlertChannels service: adds, shows, removes and tests alert channels."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Converts the alert engine's values to admin API messages."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from dwd.base.work import Work, collect

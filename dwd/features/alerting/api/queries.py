@@ -4,8 +4,6 @@ The alert state is stored in the control Raft group. A query reads it either thr
 node's replica, which may be out of date.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict, deque
 from contextlib import suppress
 from typing import Any

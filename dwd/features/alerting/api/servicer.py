@@ -4,8 +4,6 @@ Any node can change the alert state. The leader of the control Raft group evalua
 in its next evaluation round.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 from functools import partial

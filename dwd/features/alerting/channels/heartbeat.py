@@ -1,7 +1,5 @@
 """Pings OpsGenie heartbeats. OpsGenie raises an alert when the pings stop, so a dead cluster is noticed."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Sends notifications through the stored channels, and imports the vendors' code only on first use."""
 
-from __future__ import annotations
-
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, NotFound
 from dwd.features.alerting.channels.core.channel import Channel

@@ -4,8 +4,6 @@ Invariant: mail is sent only over TLS, with no fallback, unless the channel's en
 Source: RFC 5321, 4.1.1.1 (EHLO) and 4.2.1 (reply codes); RFC 3207 (STARTTLS); RFC 8314 (implicit TLS).
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from contextlib import closing, suppress

@@ -1,7 +1,5 @@
 """The interface through which the alert engine lists channels and sends its queued notifications."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from dwd.features.alerting.channels.core.channel import Channel

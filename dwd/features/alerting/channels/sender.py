@@ -1,7 +1,5 @@
 """Sends notifications through channels, one attempt at a time. The caller handles retries."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from ipaddress import ip_network
 from typing import assert_never

@@ -3,8 +3,6 @@
 Their secrets are encrypted, and a keyring rotation re-encrypts them.
 """
 
-from __future__ import annotations
-
 from dwd.base.clock import Clock
 from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument, NotFound
 from dwd.base.json_form import from_json, to_json

@@ -1,7 +1,5 @@
 """Defines label matchers, with which channels and silences select alerts."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 

@@ -1,7 +1,5 @@
 """Defines an alert rule: its condition, its severity, and the explanation and command for the operator."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from enum import IntEnum

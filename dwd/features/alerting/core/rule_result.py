@@ -1,7 +1,5 @@
 """Defines the result of evaluating one rule."""
 
-from __future__ import annotations
-
 from dwd.base.frozen import frozen
 from dwd.features.alerting.core.conditions.condition import ConditionResult, ConditionState, Instance
 from dwd.features.alerting.core.rule import Rule

@@ -1,7 +1,5 @@
 """Validates user-entered matchers against the rules, and corrects or rejects those that no alert can match."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace

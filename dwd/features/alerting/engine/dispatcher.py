@@ -7,8 +7,6 @@ Hazard: a leader may die after a vendor accepted a message, but before that is r
 message again. The repeat has the same deduplication key and delivery id, so the receiver can recognize it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import replace

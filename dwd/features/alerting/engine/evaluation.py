@@ -4,8 +4,6 @@ A leader writes a fencing token (`Tenure`) before it reads any metrics. Its chan
 written a newer token. So a stalled former leader cannot act on outdated results.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace

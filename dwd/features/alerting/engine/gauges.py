@@ -1,7 +1,5 @@
 """Exports metrics about alerts and their delivery. Only the node that evaluates the rules reports them."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager

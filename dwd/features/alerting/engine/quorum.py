@@ -3,8 +3,6 @@
 `ControlQuorum` is this node's view of the quorum. `OutageFile` remembers an outage across a restart.
 """
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

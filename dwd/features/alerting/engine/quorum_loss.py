@@ -10,8 +10,6 @@ A leader that cannot write to the control group sends the same alert to every ch
 leader, so they do not notice that failure.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """Lets the rest of the daemon read alerts, change them, and submit reports for delivery."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 

@@ -9,8 +9,6 @@ Invariant: the revision of alerts/head identifies the state of all other records
 happens during a read, the reader is left with an old revision. Any write based on that read is then rejected.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import json

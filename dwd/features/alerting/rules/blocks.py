@@ -1,7 +1,5 @@
 """Rules about how safe the stored data is."""
 
-from __future__ import annotations
-
 from dwd.features.alerting.core.conditions.composite import Incomplete
 from dwd.features.alerting.core.conditions.limits import Rate, Threshold
 from dwd.features.alerting.core.conditions.signal import Signal

@@ -1,7 +1,5 @@
 """Rules about the devices that hold fragments."""
 
-from __future__ import annotations
-
 from dwd.features.alerting.core.conditions.forecast import Forecast
 from dwd.features.alerting.core.conditions.limits import Is, Rate, Ratio, Threshold
 from dwd.features.alerting.core.conditions.signal import Unit

@@ -1,7 +1,5 @@
 """Rules about certificates, Vault, failed authentication, attacks and SIEM delivery."""
 
-from __future__ import annotations
-
 from dwd.features.alerting.core.conditions.composite import Both
 from dwd.features.alerting.core.conditions.limits import Is, Rate, Threshold
 from dwd.features.alerting.core.conditions.signal import Unit

@@ -3,8 +3,6 @@
 A signal is a metric query together with its unit.
 """
 
-from __future__ import annotations
-
 from dwd.base.units import DAY_SECONDS, HOUR_SECONDS, MINUTE_SECONDS
 from dwd.features.alerting.core.conditions.signal import MEMBER, Signal, Unit
 from dwd.runtime.observability.query import NODE, Combine, Match, Matcher, Query, Read

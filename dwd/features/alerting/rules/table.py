@@ -1,7 +1,5 @@
 """Collects all alert rules, grouped by topic."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from dwd.base.frozen import frozen

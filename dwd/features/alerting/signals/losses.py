@@ -1,7 +1,5 @@
 """The worker that reports, on the control group's leader, what the loss of one disk or node would lead to."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 from functools import partial

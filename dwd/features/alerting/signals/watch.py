@@ -4,8 +4,6 @@ Each node reports gauges about itself. The leader of the control Raft group also
 its local replica. The values are read from memory, so computing them does not wake idle Raft groups.
 """
 
-from __future__ import annotations
-
 import asyncio
 import zlib
 from collections import defaultdict

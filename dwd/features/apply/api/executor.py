@@ -3,8 +3,6 @@
 Each call is made as the operator who applies the file, so it is authorized and audited like a manual command.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The ClusterFile gRPC service, which exports, plans and applies cluster configuration files."""
 
-from __future__ import annotations
-
 import json
 from hashlib import sha256
 from typing import Any

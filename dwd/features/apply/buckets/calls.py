@@ -4,8 +4,6 @@ Invariant: even if the calls stop partway, a policy or ACL is public only if the
 makes it public.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any
 

@@ -3,8 +3,6 @@
 Such a document holds one setting, such as the lifecycle or CORS rules. The conversion uses the parsers of the S3 API.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping
 from dataclasses import asdict

@@ -5,8 +5,6 @@ Reading uses only this node's replica of the control Raft group, and queries no 
 A bucket's entry is validated before any change is made. Every check raises InvalidArgument.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import asdict, replace

@@ -1,7 +1,5 @@
 """Defines the fields that describe a bucket in a cluster configuration file."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any, ClassVar, Literal, get_args
 
 from pydantic import AfterValidator, BeforeValidator, ConfigDict, Field, PlainSerializer

@@ -1,7 +1,5 @@
 """Stores the bucket settings that have no method of their own in the admin API."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from dwd.api.admin.context import OPERATOR, AdminContext

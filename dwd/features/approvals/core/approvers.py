@@ -4,8 +4,6 @@ Any admin can create credentials, so a second credential does not prove a second
 its creator, and so does an operator who was added while a delay was in force.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from dwd.base.frozen import frozen

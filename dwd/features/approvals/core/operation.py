@@ -7,8 +7,6 @@
 An operation is stored as RUNNING before it starts. If its node dies, it soon counts as DONE, so it is never silent.
 """
 
-from __future__ import annotations
-
 from dataclasses import field
 from enum import Enum, StrEnum, auto
 

@@ -1,7 +1,5 @@
 """Starts a new audit log after all replicas of the old one were lost."""
 
-from __future__ import annotations
-
 import asyncio
 
 from dwd.api.admin.context import PEER_SECONDS

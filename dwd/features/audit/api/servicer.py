@@ -1,7 +1,5 @@
 """The Audit service, with its messages and filters. `dwd.features.audit.retention` does the work."""
 
-from __future__ import annotations
-
 import asyncio
 import ipaddress
 from collections.abc import AsyncIterator, Callable, Iterable

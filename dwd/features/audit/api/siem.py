@@ -3,8 +3,6 @@
 A sink is an external system, such as a SIEM or a syslog server, to which audit records are forwarded.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from contextlib import suppress

@@ -15,8 +15,6 @@ If all replicas are lost, an operator can restart the log, which undoes step 3. 
 group, writes an event about the restart into the new log, and repeats step 3.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Protocol
 

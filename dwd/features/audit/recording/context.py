@@ -1,7 +1,5 @@
 """Builds the audit log components of one node."""
 
-from __future__ import annotations
-
 from dwd.base.clock import Clock
 from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome
 from dwd.base.frozen import frozen

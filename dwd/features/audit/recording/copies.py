@@ -9,8 +9,6 @@ Invariant: a copy is deleted only after the audit log has a record of its change
 Hazard: a record appears twice if its node spooled it, and then stayed away for longer than ORPHAN_SECONDS.
 """
 
-from __future__ import annotations
-
 from dwd.base.clock import Clock
 from dwd.base.formats.audit.copies import COPIES, KIND, AuditCopy
 from dwd.base.formats.audit.events import Outcome, decode_event, encode_event

@@ -14,8 +14,6 @@ root therefore existed before the rotation. `last_root` is read from the audit g
 includes that root.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 

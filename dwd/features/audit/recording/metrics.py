@@ -1,7 +1,5 @@
 """The metrics of the audit log. `dwd.features.audit.alerts` watches them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 

@@ -1,7 +1,5 @@
 """The interfaces through which the daemon writes and reads the audit log. The tests have an in-memory fake of both."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from dwd.base.formats.audit.events import AuditEvent

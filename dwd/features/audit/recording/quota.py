@@ -5,8 +5,6 @@ those reports from its local replica of the control group. Each node also checks
 events that it has not sent yet. The decision therefore needs no quorum, and adds no remote call to a request.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Reads the audit log, has its Merkle roots signed, and deletes archived records. Works on any node."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

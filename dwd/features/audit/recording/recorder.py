@@ -8,8 +8,6 @@ Hazard: a crash loses the queued events that are neither committed nor spooled, 
 next start, the node records in the log that events may have been lost.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress

@@ -8,8 +8,6 @@ replicas to be scanned and compared. The Raft group's leader then replaces the c
 Hazard: if only one replica responds, its result is accepted. Only that replica's own hash check then protects it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Hashable, Iterator
 from contextlib import suppress

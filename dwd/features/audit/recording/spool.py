@@ -9,8 +9,6 @@ STREAM identifies one run of the daemon, and NUMBER a batch of that run. Integer
 The header (format, count, since_ms) has its own checksum, so that a damaged file can still say how many events it had.
 """
 
-from __future__ import annotations
-
 import re
 import struct
 from collections.abc import Sequence

@@ -8,8 +8,6 @@ key ends in an authentication tag derived from the audit log's secret, so nobody
 a key has no effect, because only its oldest version is read, and the lock protects that version.
 """
 
-from __future__ import annotations
-
 import hmac
 from collections.abc import AsyncGenerator
 from contextlib import aclosing, suppress

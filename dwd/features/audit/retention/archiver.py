@@ -6,8 +6,6 @@ segments, which are locked objects that each hold a range of records.
 Invariant: a record is trimmed only after its segment was read back and its records matched the signed Merkle root.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import aclosing
 from itertools import takewhile

@@ -1,7 +1,5 @@
 """Exports the audit log as a stream of bytes. docs/compliance.md#export-formats describes the formats."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncGenerator, Iterator, Sequence
 from contextlib import aclosing, suppress

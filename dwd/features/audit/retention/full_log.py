@@ -5,8 +5,6 @@ The archive is a bucket of segments, which are objects that each hold a range of
 Invariant: no record is omitted silently. If a segment is missing or damaged, reading raises Corrupt.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
 from dataclasses import replace

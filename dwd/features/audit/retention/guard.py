@@ -1,7 +1,5 @@
 """Keeps everybody but admins out of the bucket that holds the audit archive."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any
 

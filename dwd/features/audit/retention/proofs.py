@@ -3,8 +3,6 @@
 Source: RFC 9162, section 2.1.3.1.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from contextlib import aclosing
 

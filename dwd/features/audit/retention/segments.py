@@ -11,8 +11,6 @@ A recovery from quorum loss may lose records, whose sequence numbers are then re
 folder, `segments-NAME`. Each folder is valid only up to the record where a later folder begins.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The settings that say how long the audit trail is kept, and where."""
 
-from __future__ import annotations
-
 from dwd.base.settings.declaration import Setting, Values
 from dwd.base.settings.kinds import Duration, OrWord, Size, Whole
 from dwd.base.units import DAY_SECONDS, MIB, TIB

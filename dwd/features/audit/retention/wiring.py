@@ -1,7 +1,5 @@
 """Builds the archive of the audit log on one node, and the worker that fills it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

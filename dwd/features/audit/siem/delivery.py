@@ -10,8 +10,6 @@ The transports of asyncio expose neither fact, so this module runs TLS directly 
 Source: RFC 5425, section 4.4; RFC 2525, section 2.17.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl

@@ -10,8 +10,6 @@ Invariants:
 * every skip or rewind of a cursor is itself recorded in the audit log.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import deque

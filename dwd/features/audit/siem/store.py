@@ -3,8 +3,6 @@
 A sink's settings, encrypted secret and cursor (the next audit record to send) share one control group record.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.base.clock import Clock

@@ -1,7 +1,5 @@
 """The Backups gRPC service, which converts messages and calls `dwd.features.backup.capture`."""
 
-from __future__ import annotations
-
 from math import inf
 from typing import Any
 

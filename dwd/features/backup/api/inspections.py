@@ -1,7 +1,5 @@
 """Makes and serves the call with which a node has another node inspect a repository's directory."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import grpc

@@ -1,7 +1,5 @@
 """Makes and serves the calls between nodes with which backups share their scan and measure the free space."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 from typing import Any

@@ -1,7 +1,5 @@
 """The Repositories gRPC service, which calls `dwd.features.backup.maintenance`."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Makes and serves the calls between nodes with which a restore spreads."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import grpc

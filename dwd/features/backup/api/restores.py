@@ -1,7 +1,5 @@
 """The Restores gRPC service, which reports what a restore recovered and how it was verified."""
 
-from __future__ import annotations
-
 from dataclasses import asdict
 from typing import Any
 

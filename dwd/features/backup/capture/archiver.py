@@ -9,8 +9,6 @@ Invariant: those changes refer only to a snapshot that no prune has planned to d
 called after each prune to ensure that. `announce` protects the snapshot during an upload, which may arrive late.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager

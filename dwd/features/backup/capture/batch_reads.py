@@ -1,7 +1,5 @@
 """Reads the blocks of many objects for a backup, with few requests to each device."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence

@@ -5,8 +5,6 @@ It keeps one hash for each bucket and user, and reads only those that change (`d
 Invariant: it reports no difference only if the state was equal to the saved one when it was last read.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Collection, Iterable, Iterator
 

@@ -4,8 +4,6 @@ Invariant: a block is reported as unreadable only after its shard confirms that 
 location. A read may also fail because the block has just moved, and that must not count as data loss.
 """
 
-from __future__ import annotations
-
 import asyncio
 import struct
 from collections.abc import Callable, Mapping, Sequence

@@ -3,8 +3,6 @@
 A later check would be wrong, because a restore or seeding that ends after the cut adds nothing to the backup.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 

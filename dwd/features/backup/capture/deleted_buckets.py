@@ -7,8 +7,6 @@ Invariant: the key is saved after the bucket's last change and before the bucket
 bucket deletion guarantee this order, so it does not depend on clocks.
 """
 
-from __future__ import annotations
-
 from dwd.base.errors import Unavailable
 from dwd.base.ids import GroupId
 from dwd.features.backup.capture.holds import parse_hold_name

@@ -4,8 +4,6 @@ Without this, changes wait for the policy's archive interval, and an archive tha
 to date only every few minutes.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from dataclasses import replace

@@ -5,8 +5,6 @@ unreadable. A run is started only if no damaged version is left in the policy's 
 without their data the latest one, while the operator is still restoring from the latest one.
 """
 
-from __future__ import annotations
-
 from dwd.base.errors import DwError
 from dwd.base.ids import job_name
 from dwd.features.backup.capture.policy_cursors import RUN_KIND, policy_cursors

@@ -8,8 +8,6 @@ A shard knows only one limit for each hold. It is chosen so that the fullest hol
 holds have used of the scarcer space. Runs and automatic backups can thus compare each hold with its own limit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Protocol
 

@@ -1,7 +1,5 @@
 """Manages a changelog hold, which makes metadata shards retain their changes until they are backed up."""
 
-from __future__ import annotations
-
 import asyncio
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable

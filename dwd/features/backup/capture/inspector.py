@@ -3,8 +3,6 @@
 An inspection is a task of its own, so a slow target delays a caller only for as long as that caller chooses to wait.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from contextlib import suppress

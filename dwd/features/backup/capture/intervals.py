@@ -1,7 +1,5 @@
 """Decides how long a continuous policy collects changes before it archives them, and what that costs in requests."""
 
-from __future__ import annotations
-
 from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.ids import GroupId, Stamp
 from dwd.base.units import DAY_SECONDS, MIB, format_duration

@@ -1,7 +1,5 @@
 """Sets and removes the policies of backups."""
 
-from __future__ import annotations
-
 from dwd.base.errors import Conflict, InvalidArgument, NotFound
 from dwd.base.ids import job_name
 from dwd.base.limits import KEY_BYTES_MAX

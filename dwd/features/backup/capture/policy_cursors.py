@@ -7,8 +7,6 @@ A run is one backup job. A base backup is a full backup, on which later incremen
 changes that the archiver copies continuously between backups.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Iterable
 from dataclasses import field, replace

@@ -1,7 +1,5 @@
 """Estimates how much a backup has to copy, and how long that takes, and what a remote bills for it."""
 
-from __future__ import annotations
-
 from dwd.base.bills import DAYS_A_MONTH, WEEKS_A_MONTH, count_listings, format_bill
 from dwd.base.estimates import Work
 from dwd.base.ids import GroupId

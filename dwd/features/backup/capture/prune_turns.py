@@ -4,8 +4,6 @@ A prune waits for every job that uses its repository. A long backup therefore re
 names the files that the prune must keep. It then continues with a new writer.
 """
 
-from __future__ import annotations
-
 from typing import NoReturn
 
 from dwd.base.errors import Busy

@@ -7,8 +7,6 @@ Invariant: changes are trimmed from the shards' changelogs only after a manifest
 (`dwd.features.backup.capture.tree_builder`).
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from contextlib import suppress

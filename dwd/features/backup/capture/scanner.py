@@ -6,8 +6,6 @@ Hazard: the changelog must not be trimmed during a slice. It retains the data of
 has read them.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import aclosing

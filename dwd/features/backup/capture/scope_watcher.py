@@ -4,8 +4,6 @@ This is called the control state, because the control Raft group stores it. Dele
 as their encryption keys are needed to back up their changes.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress

@@ -6,8 +6,6 @@ stores progress. The others keep nothing but an open repository, so a lost node 
 A slice that outlives its call does no harm. It only adds files that no checkpoint references, which a prune deletes.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress

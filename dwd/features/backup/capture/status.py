@@ -4,8 +4,6 @@ It combines what the control Raft group and the metadata shards say was saved wi
 repository's storage (the target).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace

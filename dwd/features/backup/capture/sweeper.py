@@ -4,8 +4,6 @@ A changelog hold makes a shard retain its changes until they are backed up. This
 policy's size limit to its hold, and starts a backup early if the hold would not last until the next one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Detects that a backup repository's storage (the target) is full or not mounted, and prunes a full repository."""
 
-from __future__ import annotations
-
 import structlog
 
 from dwd.base.errors import DwError

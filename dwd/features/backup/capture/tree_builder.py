@@ -18,8 +18,6 @@ Shards may be split and merged meanwhile. The new shards inherit the changelog, 
 timestamp, so only the interrupted read is repeated.
 """
 
-from __future__ import annotations
-
 import asyncio
 from bisect import bisect_right
 from collections import defaultdict

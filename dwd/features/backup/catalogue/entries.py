@@ -4,8 +4,6 @@ Only the repository's own files determine what can be restored. These records sa
 two reveals lost backups.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import field
 from enum import StrEnum

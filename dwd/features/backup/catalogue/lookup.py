@@ -1,7 +1,5 @@
 """Opens backup repositories by name, and detects whether one has lost its newest backups or archived changes."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Mapping

@@ -15,8 +15,6 @@ Invariants:
   upload may complete after the lease has ended, so prunes keep those packs even then.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Collection, Mapping
 from contextlib import asynccontextmanager, suppress

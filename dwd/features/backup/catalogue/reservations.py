@@ -1,7 +1,5 @@
 """Reserves the folders of backup repositories, so that no mirror, tier, anchor or other repository uses them."""
 
-from __future__ import annotations
-
 import asyncio
 import os.path
 import re

@@ -7,8 +7,6 @@ Invariant: every writer first calls `finish_pending_prune`, which writes those m
 references a file that a prune may still delete.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 

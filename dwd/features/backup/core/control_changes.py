@@ -3,8 +3,6 @@
 Hazard: later releases must still read `ControlChanges`. It may only gain fields, and new fields need defaults.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import chain

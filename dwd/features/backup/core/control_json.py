@@ -6,8 +6,6 @@ of its long lists, such as a user or a bucket, and of the rest. So one change ne
 Source: `dwd.meta.store.row_hash`, which sums rows in the same way.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Iterator, Mapping
 from io import BytesIO

@@ -6,8 +6,6 @@ Invariants:
   that the rule keeps do not expire.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from datetime import datetime
 from zoneinfo import ZoneInfo

@@ -3,8 +3,6 @@
 They reference no device, shard or cluster key, so a cluster of any topology can restore them.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from dwd.base.errors import DwError

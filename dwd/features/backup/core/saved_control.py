@@ -10,8 +10,6 @@ cluster can wrap it with newly generated keys.
 Hazard: later releases must still read old backups. These types may only gain fields, and new fields need defaults.
 """
 
-from __future__ import annotations
-
 from dataclasses import field
 
 from dwd.base.frozen import frozen

@@ -3,8 +3,6 @@
 Source: Debian's crontab(5), including its handling of the hours that daylight saving time skips or repeats.
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 

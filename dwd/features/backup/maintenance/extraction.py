@@ -8,8 +8,6 @@ Invariant: the output directory starts empty, and no symbolic link is created in
 cannot lead out of it.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import tempfile

@@ -4,8 +4,6 @@ Repositories and mirrors never delete old versions, because those survive the th
 delete them if they may.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator
 from functools import partial

@@ -9,8 +9,6 @@ On S3, the deletion for a release may arrive after the hold was placed again. Ea
 from it.
 """
 
-from __future__ import annotations
-
 import secrets
 from contextlib import suppress
 

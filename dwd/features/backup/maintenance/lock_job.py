@@ -8,8 +8,6 @@ Invariants:
 * only one of these jobs works on a repository at a time, because backups share files.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from dwd.base.errors import Busy, Corrupt, DwError, InvalidArgument, NotFound

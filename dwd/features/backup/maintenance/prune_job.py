@@ -20,8 +20,6 @@ prune after a takeover therefore makes sure that those uploads never count: it g
 records where each inherited archive ends.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Decides which backups of a repository a prune removes, and describes that plan."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 

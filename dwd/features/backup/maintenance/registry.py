@@ -1,7 +1,5 @@
 """Adds backup repositories to the cluster, and removes them."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import Awaitable, Callable

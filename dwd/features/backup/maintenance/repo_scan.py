@@ -4,8 +4,6 @@ Verification, pruning and export all start with this scan. A backup's archive is
 continuously after it, in files called segments.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from typing import Any, LiteralString

@@ -1,7 +1,5 @@
 """Schedules the verification and pruning of a repository, and reports whether they failed or are overdue."""
 
-from __future__ import annotations
-
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.units import format_time

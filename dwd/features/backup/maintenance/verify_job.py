@@ -10,8 +10,6 @@ In a directory, the job clears the mark of a file that is intact again. On S3 th
 because a deletion that arrives late would remove a later mark.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Mapping
 from contextlib import suppress
 from dataclasses import replace

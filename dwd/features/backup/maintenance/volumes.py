@@ -11,8 +11,6 @@ Invariant: an import writes the repository's configuration last. The destination
 volumes are imported.
 """
 
-from __future__ import annotations
-
 import hashlib
 import secrets
 from collections.abc import AsyncIterator

@@ -3,8 +3,6 @@
 It runs on the leader of the control Raft group.
 """
 
-from __future__ import annotations
-
 import structlog
 
 from dwd.base.ids import CONTROL_GROUP

@@ -3,8 +3,6 @@
 The changes are stored in files called segments. A stamp is the timestamp of a change.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import AsyncIterator, Mapping

@@ -6,8 +6,6 @@ An upload therefore never outlives the call that started it.
 Invariant: a blob stays in memory until its pack is durable and in the index, so a failed upload can be retried.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import Collection, Iterable, Sequence

@@ -16,8 +16,6 @@ Invariant: an end marker is written after the archive segments that it covers. R
 list the segments. Otherwise a concurrent writer could make segments seem to be missing.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 import secrets

@@ -4,8 +4,6 @@ A checkpoint writes the new rows and one short record, and reads nothing of the 
 since the last one. `Compactor.settle` later turns the log into a tree.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import replace
 from itertools import pairwise

@@ -5,8 +5,6 @@ configuration's generation. An interrupted job therefore resumes at the next bra
 anything starts a new generation, which voids the notes.
 """
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Finds a time as of which a hidden or damaged repository can be read, and tells the user."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress

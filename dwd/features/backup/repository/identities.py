@@ -7,8 +7,6 @@ Hazard: anybody who knows a recipient can create a repository that the matching 
 repository is the expected one, pin its fingerprint in the identity file.
 """
 
-from __future__ import annotations
-
 import hashlib
 from dataclasses import field
 from pathlib import Path

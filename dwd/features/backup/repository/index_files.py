@@ -12,8 +12,6 @@ index file. Writers therefore add files without a lock, and a damaged index is r
 Source: the index files of restic's "Design" and of Kopia, which likewise can be recovered from the packs.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import struct

@@ -7,8 +7,6 @@ Related functions: `chain.read_chain` checks the manifests, `chain.replace_with_
 `archive.find_archive_end` finds missing archive segments.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 from dwd.features.backup.repository.archive import read_segment

@@ -7,8 +7,6 @@ times. All runs are merged, which drops the overridden rows and splits a large p
 * at the latest DEAD_ROW_MS_MAX after a row was overridden.
 """
 
-from __future__ import annotations
-
 import asyncio
 import zlib
 from collections.abc import Collection, Sequence

@@ -5,8 +5,6 @@ tree, it compares the sizes of all files. Of a large one, it looks only for the 
 packs, which shows a folder that was emptied or replaced.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from dataclasses import replace
 from itertools import islice

@@ -4,8 +4,6 @@ Both are done for all files only where that is cheap, or for a full backup. An i
 on a listing that shows no file to be gone or resized since its predecessor, and on locks that last longer than needed.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import AsyncIterator
 from dataclasses import replace

@@ -6,8 +6,6 @@ Invariant: a view opens only if the repository has every metadata shard's change
 (`stamp`), in files that pass authentication.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Moves the data that a backup needs out of mostly unused packs, so that a prune can delete those packs."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace

@@ -10,8 +10,6 @@ Every read may raise Corrupt or VersionRefused, with the file's path in `fields[
 of the storage backend (the target).
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import Collection, Iterable, Mapping, Sequence

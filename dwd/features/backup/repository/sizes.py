@@ -11,8 +11,6 @@ false alarm. A file in an archive storage class cannot be read, so it is reporte
 A name always stands for the same size, so a process remembers each size that it has confirmed.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress

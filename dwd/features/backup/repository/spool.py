@@ -1,7 +1,5 @@
 """Keeps temporary SQLite tables, which may outgrow memory, in unlinked files. Even a crash leaves nothing behind."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import tempfile

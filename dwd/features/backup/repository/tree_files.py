@@ -4,8 +4,6 @@ The trees are read one level at a time. A file that many of them share is theref
 and last user. Rows need not be read: each run lists its packs.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress

@@ -3,8 +3,6 @@
 Memory does not depend on the size of the tree: reads hold a few pages of each run in one partition.
 """
 
-from __future__ import annotations
-
 import asyncio
 from bisect import bisect_left, bisect_right
 from collections.abc import AsyncIterator, Iterator, Sequence

@@ -3,8 +3,6 @@
 Every file is named by its content and the configuration's generation, so repeated work writes nothing new.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import Iterable, Mapping, Sequence

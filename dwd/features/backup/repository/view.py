@@ -1,7 +1,5 @@
 """Presents backed-up objects as of one timestamp, by applying archived changes on top of a backup."""
 
-from __future__ import annotations
-
 import asyncio
 from bisect import bisect_left, bisect_right
 from collections.abc import AsyncIterator, Sequence

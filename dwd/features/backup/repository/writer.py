@@ -18,8 +18,6 @@ Hazard: a prune must not run while a writer or an uncommitted tree is in use, be
 a new writer after each prune.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import Iterable, Mapping, Sequence

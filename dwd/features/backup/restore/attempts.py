@@ -9,8 +9,6 @@ Invariant: a retry never relies on a tracker that has missed deletions. The shar
 a limit. Before that, the first attempt is marked as `untracked`, which makes a retry refuse to resume it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 

@@ -3,8 +3,6 @@
 `dwd init` writes a `BootstrapSpec` to a file on the first node, and a worker there starts the restore job.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import field, replace
 

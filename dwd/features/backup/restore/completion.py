@@ -1,7 +1,5 @@
 """Removes an incomplete restore from the status once restores of single versions have made up for all that it lacks."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.base.errors import DwError

@@ -1,7 +1,5 @@
 """Prepares the buckets that a restore writes to."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace

@@ -7,8 +7,6 @@ the deletions.
 Invariant: whatever cannot be decided counts as missing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Records each restore's recovery point and verification result."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import field, fields, replace
 
@@ -95,7 +93,7 @@ def add_proofs(first: Proof, later: Proof) -> Proof:
     )
 
 
-_COUNTS = tuple(entry.name for entry in fields(Proof) if entry.type == "int")
+_COUNTS = tuple(entry.name for entry in fields(Proof) if entry.type is int)
 
 
 @frozen

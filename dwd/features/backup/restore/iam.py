@@ -4,8 +4,6 @@ An entity is skipped if this cluster has a different one of that name, or if it 
 restored.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Iterable, Iterator
 

@@ -7,8 +7,6 @@ Invariant: a version is served from the backup only while its metadata shard wou
 shard refuses versions that a client has deleted, so those never reappear.
 """
 
-from __future__ import annotations
-
 import asyncio
 from array import array
 from bisect import bisect_right

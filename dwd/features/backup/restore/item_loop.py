@@ -1,7 +1,5 @@
 """The loop of a restore that writes, or verifies, the selected object versions in a range of names."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, AsyncIterator, Hashable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import field, replace

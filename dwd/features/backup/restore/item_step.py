@@ -1,7 +1,5 @@
 """Runs a step of a restore that goes through all versions: the writing, or the reading back."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

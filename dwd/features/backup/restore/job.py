@@ -1,7 +1,5 @@
 """The restore job, backup.restore. It never writes to the backup repository."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
 from functools import partial

@@ -4,8 +4,6 @@ Invariant: the slices hold every remaining name once, in the order of the restor
 if several nodes have worked on it. The cursor covers the slices before the first gap, so it has a fixed size.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto

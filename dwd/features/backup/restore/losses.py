@@ -1,7 +1,5 @@
 """Counts what damage in the repository keeps a restore from restoring. The counts of key ranges can be added up."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

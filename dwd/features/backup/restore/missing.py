@@ -4,8 +4,6 @@ The list is not stored, because it may be as long as the backup. It is computed 
 cluster lacks and the repository cannot supply. It therefore shrinks as they are restored from elsewhere.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import aclosing, suppress
 from dataclasses import replace

@@ -6,8 +6,6 @@ The notice is a replicated record. It is written before the restore creates a bu
 Invariant: a target leaves the notice only when it lacks nothing here, and every region has what was restored.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Reports a restore that ended with a loss, and keeps it in the cluster's status until that is made up for."""
 
-from __future__ import annotations
-
 import textwrap
 from collections.abc import Iterator
 from dataclasses import replace

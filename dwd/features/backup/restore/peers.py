@@ -1,7 +1,5 @@
 """Defines the calls with which a restore uses other nodes, and finds the nodes that can take part."""
 
-from __future__ import annotations
-
 from dataclasses import field
 from functools import partial
 from typing import Protocol

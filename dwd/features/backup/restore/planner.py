@@ -7,8 +7,6 @@ A plan lists no object keys. Every role can read a job's plan, so keys there wou
 audit events of an object listing.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ A new cluster that is created from a backup is *pending* until all its objects a
 reports that it is not ready. Otherwise clients would be told that their access keys, buckets or objects do not exist.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from dwd.base.frozen import frozen

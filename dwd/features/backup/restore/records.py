@@ -7,8 +7,6 @@ Invariant: a record that already exists is not changed, unless its kind is decla
 then merged into it, which can only add protections, such as legal holds.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections import Counter

@@ -7,8 +7,6 @@ keys. All versions of a picked key are restored.
 Invariant: the same view, size and seed give the same versions. Writing and reading back both rely on that.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import AsyncIterator, Iterable
 from dataclasses import replace

@@ -7,8 +7,6 @@ Invariant: every saved version of a chosen key passes through the `Chooser`. So 
 counts as the latest, and an old one never becomes current.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import AsyncIterator, Sequence, Set
 from dataclasses import replace

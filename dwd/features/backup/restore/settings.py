@@ -10,8 +10,6 @@ Invariants:
 * configuration that contacts other servers or deletes data automatically is restored only with the option `connect`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 

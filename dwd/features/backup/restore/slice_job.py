@@ -1,7 +1,5 @@
 """Defines what the writing and verification of versions need from their job, and provides that on other nodes."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from dwd.base.ids import GroupId, JobId, job_name

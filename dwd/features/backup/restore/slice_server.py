@@ -9,8 +9,6 @@ A slice that outlives its call or its job does no harm:
 * shards refuse every command of a restore that has closed its change tracker.
 """
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass, field
 

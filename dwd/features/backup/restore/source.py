@@ -1,7 +1,5 @@
 """Reads a restore's input from the repository, and looks up the same versions in the cluster."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
 from dataclasses import replace

@@ -3,8 +3,6 @@
 The cache has three users: restore jobs, client requests that need the backup, and checks of object locks.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from functools import partial

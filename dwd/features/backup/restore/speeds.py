@@ -1,7 +1,5 @@
 """Stores how fast the restores and restore drills of each repository were, for the projections of later plans."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.features.backup.catalogue.lookup import require_repo

@@ -7,8 +7,6 @@ Whatever another node fails to do returns to the queue, so only the runner's own
 A runner that has no other node to work with cuts nothing, and takes each range whole.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import aclosing

@@ -5,8 +5,6 @@ gives way only to the same objects, as the same cluster saved them in the same r
 state must be no older than the one it chose. Any other backup may lack what it has missed.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from dwd.base.errors import DwError

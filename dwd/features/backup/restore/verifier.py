@@ -5,8 +5,6 @@ and its data is unreadable, the data is rewritten from the backup. A version tha
 shows whether damage in the repository is the cause.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping, Sequence
 from contextlib import suppress

@@ -9,8 +9,6 @@ and for a retry, and tells nothing about them.
 Invariant: all lists together take at most STORED_BYTES_MAX in the control group.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hmac
 import json

@@ -8,8 +8,6 @@ a caller that restores only some versions of a key first restores the latest one
 If the repository cannot supply that version, a delete marker stands in for it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, contextmanager, suppress

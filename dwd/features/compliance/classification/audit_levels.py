@@ -1,7 +1,5 @@
 """Decides which requests must be audited because of data classes."""
 
-from __future__ import annotations
-
 from dwd.base.formats.classification import REGULATED, UNCLASSIFIED
 from dwd.meta.view import ControlView
 from dwd.net.middleware.request import Audit, Effect, Request

@@ -7,8 +7,6 @@ An edit to several buckets is first validated for all of them, and then applied 
 repeated if it is interrupted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Checks key ages against the cryptography policy, and describes this process's crypto libraries."""
 
-from __future__ import annotations
-
 import platform
 import ssl
 from collections.abc import Callable, Iterator

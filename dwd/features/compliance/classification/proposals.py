@@ -3,8 +3,6 @@
 A proposal is made when a detector finds sensitive data in a written object. It never contains the matched text.
 """
 
-from __future__ import annotations
-
 import hashlib
 from dataclasses import replace
 

@@ -9,8 +9,6 @@ Invariants:
 * a write to a bucket without any of these rules costs only one lookup in memory.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from concurrent.futures import Executor

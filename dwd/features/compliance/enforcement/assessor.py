@@ -7,8 +7,6 @@ Invariants: a check counts as enforced only while its probe finds nothing and it
 probe or the self-test cannot run, the check is "not assessed".
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Awaitable, Iterator, Mapping

@@ -14,8 +14,6 @@ Hazard: these records are not authenticated, so a direct database edit could fal
 compare the history with the audit log.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter, defaultdict
 from collections.abc import Collection, Mapping, Sequence

@@ -5,8 +5,6 @@ cluster's event log, which the control Raft group stores. This worker copies tho
 its cursor only after the audit log has the record, so a crash may repeat a record but loses none.
 """
 
-from __future__ import annotations
-
 from dwd.base import subjects
 from dwd.base.clock import Clock
 from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome

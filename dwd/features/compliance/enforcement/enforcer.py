@@ -7,8 +7,6 @@ Invariants:
   compliance rules therefore cannot lock operators out of administering the cluster.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable
 
 from dwd.base.clock import Clock

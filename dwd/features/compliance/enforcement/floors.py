@@ -3,8 +3,6 @@
 Enabling a framework applies its minimums, and weaker values are then rejected.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from operator import eq, ge, le
 from typing import Any

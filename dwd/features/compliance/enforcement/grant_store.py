@@ -4,8 +4,6 @@ The records say which person each access key or token is assigned to, and which 
 access (grants). They also list each use of emergency (break-glass) access.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 

@@ -3,8 +3,6 @@
 It reads only in-memory state, and works both in the daemon and in gateway worker processes.
 """
 
-from __future__ import annotations
-
 from dwd.features.compliance.enforcement.core.switches import Switches
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.view import ControlView

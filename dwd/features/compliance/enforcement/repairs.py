@@ -4,8 +4,6 @@ Such a table is repaired from the other replicas within seconds, possibly before
 module is therefore active from node startup on.
 """
 
-from __future__ import annotations
-
 from dwd.base.clock import Clock
 from dwd.base.ids import CONTROL_GROUP, GroupId
 from dwd.features.context import per_node

@@ -1,7 +1,5 @@
 """Refuses changes that would remove a protection, or let data leave a bucket under a compliance framework."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from typing import Any

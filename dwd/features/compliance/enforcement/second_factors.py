@@ -8,8 +8,6 @@ across all nodes of the region.
 Hazard: without a quorum, each node counts attempts in its own memory, so that operators can sign in to restore it.
 """
 
-from __future__ import annotations
-
 import secrets
 
 from dwd.base.clock import Clock

@@ -5,8 +5,6 @@ requests name only objects that do not exist. A self-test therefore changes and 
 fails.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager

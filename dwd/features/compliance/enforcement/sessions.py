@@ -8,8 +8,6 @@ A session may end early on another node or after a restart, because its latest a
 by at most a fifteenth of the limit, plus one worker interval.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable
 from contextlib import suppress

@@ -5,8 +5,6 @@ baseline must give the stored settings. Every node checks this, because a direct
 node that finds a difference stores a record in the control Raft group, so that the other nodes see it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from dataclasses import field, replace
 

@@ -3,8 +3,6 @@
 Each record carries an encrypted digest of its body, which is checked when the record is read.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import AsyncIterator, Callable
 from contextlib import suppress

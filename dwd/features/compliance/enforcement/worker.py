@@ -3,8 +3,6 @@
 The worker runs only on the leader of the control Raft group.
 """
 
-from __future__ import annotations
-
 from dwd.base.clock import Clock
 from dwd.base.formats.compliance import Scope, State
 from dwd.base.ids import CONTROL_GROUP

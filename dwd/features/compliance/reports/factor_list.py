@@ -1,7 +1,5 @@
 """Lists who can operate this region, and which second factor each of them needs."""
 
-from __future__ import annotations
-
 from dwd.api.admin.operators import get_operator_state, list_operators
 from dwd.api.admin.single_sign_on import SingleSignOn
 from dwd.api.admin.tokens import get_token_state, list_tokens

@@ -1,7 +1,5 @@
 """Lists the access of operators, users, roles and tokens for access reviews, and revokes it."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections import Counter, defaultdict

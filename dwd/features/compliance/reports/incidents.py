@@ -9,8 +9,6 @@ It uses these records, where N is the incident's number:
 One atomic command updates an incident's records and adds a cluster event about the update.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import AsyncIterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Loads each compliance framework's catalog of controls from the YAML files in this package."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from functools import cache
 from pathlib import Path

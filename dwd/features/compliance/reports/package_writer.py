@@ -3,8 +3,6 @@
 `dwd.base.formats.evidence_packages` describes the format.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import json

@@ -13,8 +13,6 @@ Invariants: one review is open at a time. An entry is marked as expiring before 
 revoking the same access never both succeed.
 """
 
-from __future__ import annotations
-
 import json
 from collections import defaultdict
 from collections.abc import Collection, Sequence

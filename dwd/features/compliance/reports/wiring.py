@@ -1,7 +1,5 @@
 """Builds a node's components for access reviews, including the worker that revokes unconfirmed access."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from dwd.api.admin.scopes import scope_of

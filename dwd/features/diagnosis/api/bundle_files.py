@@ -1,7 +1,5 @@
 """Builds a node's files for a support bundle. `dwctl doctor` also reads `machine.json`."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import threading

@@ -1,7 +1,5 @@
 """Tests the connectivity between nodes, and calls other nodes for diagnosis."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from dwd.api.admin.context import PEER_SECONDS

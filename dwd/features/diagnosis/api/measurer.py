@@ -3,8 +3,6 @@
 The benchmarks use the daemon's own connections and directories.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Awaitable, Callable, Mapping

@@ -3,8 +3,6 @@
 Invariant: an unknown key ID leaves its node only if it has the form of a generated ID, or the operator asked for it.
 """
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 

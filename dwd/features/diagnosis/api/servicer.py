@@ -1,7 +1,5 @@
 """Implements the Diagnosis service. Data for `dwctl top` is fetched concurrently from every node's memory."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping

@@ -3,8 +3,6 @@
 Each public function reads one source of facts, and returns a callback that adds the results to a `Facts` object.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ipaddress
 import os

@@ -1,7 +1,5 @@
 """Adds the checks of `dwctl doctor` for users who can do less than their policies suggest."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Explains for `dwctl why` which S3 requests were refused: all of them, or those of one key or user."""
 
-from __future__ import annotations
-
 from dwd.api.admin.snapshot import ClusterSnapshot
 from dwd.api.admin.why.explanation import Explanation, Reason
 from dwd.base.units import counted, format_time

@@ -1,7 +1,5 @@
 """Defines a check of `dwctl doctor`, and its findings."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import field
 from enum import IntEnum

@@ -3,8 +3,6 @@
 Invariant: a check never passes if some of the facts that it needs could not be gathered.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from dwd.base.frozen import frozen

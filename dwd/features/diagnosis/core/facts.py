@@ -1,7 +1,5 @@
 """Defines the facts that `dwctl doctor` examines. Nodes are identified by name, and times are Unix milliseconds."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import field
 from enum import StrEnum

@@ -3,8 +3,6 @@
 Hazard: these values travel between nodes as JSON. A type may only gain fields, and those need defaults.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import field
 

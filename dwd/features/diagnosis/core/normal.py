@@ -4,8 +4,6 @@ The limits are rules of thumb for modest servers in one site. They are deliberat
 deserves attention on any hardware.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 from dwd.base.frozen import frozen

@@ -3,8 +3,6 @@
 Hazard: clients choose the names in a refusal, and operators paste the commands. So every name is quoted.
 """
 
-from __future__ import annotations
-
 from dwd.base.escaping import quote_for_shell
 from dwd.base.formats.compliance import REFUSAL
 from dwd.base.frozen import frozen

@@ -1,7 +1,5 @@
 """Defines the report of a drill, and the rules that decide whether the drill passed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from enum import StrEnum

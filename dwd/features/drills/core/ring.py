@@ -3,8 +3,6 @@
 The newest canary's number determines the expected content of every key.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Lists the drill scenarios with their default RTO and RPO, and parses the arguments of the job `drill.run`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from dwd.base.errors import InvalidArgument, NotFound

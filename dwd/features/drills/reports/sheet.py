@@ -1,7 +1,5 @@
 """Builds a report's text and tables, and signs its file. The HTML and PDF renderers only do the layout."""
 
-from __future__ import annotations
-
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from dwd.base.errors import InvalidArgument

@@ -1,7 +1,5 @@
 """Decodes a sample of a real node's data without that node, and projects the time to rebuild all of it."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Rehearses the recovery from a locked repository that somebody damaged with the cluster's and the target's keys."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Mapping

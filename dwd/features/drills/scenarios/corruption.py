@@ -1,7 +1,5 @@
 """Rehearses silent corruption on the devices of a temporary (scratch) node."""
 
-from __future__ import annotations
-
 import asyncio
 import mmap
 from collections.abc import Iterable

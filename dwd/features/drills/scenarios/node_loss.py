@@ -1,7 +1,5 @@
 """Simulates the loss of a node, by killing one in a temporary (scratch) cluster or draining one in the real cluster."""
 
-from __future__ import annotations
-
 import json
 from functools import partial
 

@@ -3,8 +3,6 @@
 The record of acknowledged writes stays in the memory of the node that runs the drill.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from contextlib import aclosing
 from functools import partial

@@ -1,7 +1,5 @@
 """Tests `cluster recover` in its worst case, where the only surviving voter lacks the latest log entries."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 from typing import Any

@@ -5,8 +5,6 @@ A simulated client writes throughout the drill. A simulated load balancer routes
 Source: deploy/haproxy/regions.cfg for the health checks and their timing.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 from contextlib import asynccontextmanager, suppress

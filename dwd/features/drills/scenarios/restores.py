@@ -3,8 +3,6 @@
 It implements the scenarios `full-restore`, `point-in-time` and `key-loss`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Chooses the backup that a drill restores, and restores it into a temporary (scratch) cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import secrets

@@ -1,7 +1,5 @@
 """Runs a drill's temporary cluster with `dwctl dev`, and accesses it as an operator and as an S3 client."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

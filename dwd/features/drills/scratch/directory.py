@@ -7,8 +7,6 @@ Invariant: the reaper starts before any other process in the directory. The owne
 directory. If the directory is unlocked, both processes have therefore exited, and the directory is abandoned.
 """
 
-from __future__ import annotations
-
 import asyncio
 import fcntl
 import json

@@ -8,8 +8,6 @@ A process belongs to the drill's directory if it has its working directory there
 environment variable DRILL_SCRATCH.
 """
 
-from __future__ import annotations
-
 import os
 import select
 import shutil

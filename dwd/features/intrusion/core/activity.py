@@ -10,8 +10,6 @@ every ONE_IN objects is tracked. A keyed hash of the object's name selects it, s
 are tracked.
 """
 
-from __future__ import annotations
-
 import math
 from collections import OrderedDict
 from dataclasses import dataclass, field

@@ -3,8 +3,6 @@
 It also contains the detectors for accepted requests, such as floods and mass deletes.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Sequence
 

@@ -6,8 +6,6 @@ lockouts are strict.
 Source: Microsoft Entra, "smart lockout", for treating known networks separately.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 
 from dwd.base.units import HOUR_SECONDS

@@ -1,7 +1,5 @@
 """Parses and compares the sources of requests: IP addresses, and networks in CIDR notation."""
 
-from __future__ import annotations
-
 from functools import lru_cache
 from ipaddress import IPv4Network, IPv6Network, ip_network
 

@@ -3,8 +3,6 @@
 Invariant: the last administrator is never locked out. Neither is a caller that uses no access key or token.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Defines the attack detectors: what each one counts, its time window, and the actions that it may take."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 from dwd.base.frozen import frozen

@@ -4,8 +4,6 @@ This includes each account's known networks, from which it recently signed in. B
 an account out of those networks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Protocol

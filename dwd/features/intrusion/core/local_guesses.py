@@ -6,8 +6,6 @@
   client with an outdated secret, one that retries a broken URL, and a proxy that changes Host.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import field, replace
 

@@ -3,8 +3,6 @@
 It applies the real detector and policy to the self-test's temporary access key, and stores nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from dwd.base.work import run_to_completion

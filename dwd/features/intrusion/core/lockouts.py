@@ -11,8 +11,6 @@ A lockout names a credential, a place (an address or network), or both:
 Only correctly signed requests can get a key refused everywhere, so an attacker without the secret cannot cause that.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from dwd.base.frozen import frozen

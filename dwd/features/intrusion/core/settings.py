@@ -1,7 +1,5 @@
 """Defines the settings of intrusion detection, and `Policy`, a snapshot of their values."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from dwd.base.formats.compliance import Framework

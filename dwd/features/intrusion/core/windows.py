@@ -5,8 +5,6 @@ Memory is bounded, and is measured in cells. A cell is one stored count or times
 Invariant: a window holds at most CELLS_MAX cells. Beyond that it evicts the least recently seen subjects.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Hashable, Iterator
 

@@ -1,7 +1,5 @@
 """Sends a node's intrusion detection reports and queries to the leader of the control Raft group."""
 
-from __future__ import annotations
-
 from dataclasses import fields
 
 from dwd.base.ids import NodeId

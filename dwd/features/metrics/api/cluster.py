@@ -1,7 +1,5 @@
 """Sends a metrics query to every node, and merges the results that each computes from its own history."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """Lists metrics and answers the queries of operators."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.base.clock import Clock

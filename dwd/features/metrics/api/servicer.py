@@ -1,7 +1,5 @@
 """Implements the Metrics gRPC service."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import grpc

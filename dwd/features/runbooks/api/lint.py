@@ -3,8 +3,6 @@
 The module needs no running node, so dwctl uses it too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from functools import cache, partial
 from typing import Any

@@ -1,7 +1,5 @@
 """Calls this node's admin API on behalf of the operator who started a runbook."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager, suppress

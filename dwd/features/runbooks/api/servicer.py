@@ -1,7 +1,5 @@
 """Implements the Runbooks gRPC service."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

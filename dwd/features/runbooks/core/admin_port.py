@@ -1,7 +1,5 @@
 """Defines the interface through which a runbook calls the admin API on an operator's behalf."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from contextlib import AbstractAsyncContextManager
 from typing import Any, Protocol

@@ -8,8 +8,6 @@ operators to Python, which accepts `'a' * 9999999999`. It also quotes errors ins
 each time.
 """
 
-from __future__ import annotations
-
 import operator
 from collections.abc import Callable, Iterator, Mapping
 from functools import lru_cache

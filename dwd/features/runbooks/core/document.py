@@ -7,8 +7,6 @@ Every scalar is a string, except `true`, `false` and plain integers. YAML would 
 may be a region's name.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Any

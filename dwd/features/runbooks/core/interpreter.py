@@ -4,8 +4,6 @@ There is no program counter. Each call of `Interpreter.plan_next_steps` walks th
 finished steps. Any node that reads the records therefore reaches the same position.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from dataclasses import field, replace

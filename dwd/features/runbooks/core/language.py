@@ -4,8 +4,6 @@ Invariant: an expression may reference only steps that end before the expression
 cannot depend on each other in a cycle, and an expression has the same value on every node and at any time.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress

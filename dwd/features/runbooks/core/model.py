@@ -1,7 +1,5 @@
 """Defines parsed runbooks and the records of their steps."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import field
 from enum import StrEnum

@@ -3,8 +3,6 @@
 Jobs and methods word their refusals for the command line, as in "pass --force". A runbook takes parameters instead.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 

@@ -1,7 +1,5 @@
 """Converts the text that an operator entered into the typed parameters of a runbook run."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """Finds the things that a runbook names, such as regions and buckets, so that a check can tell when one is removed."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress

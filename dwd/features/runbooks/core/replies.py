@@ -1,7 +1,5 @@
 """Authorizes approvals, answers and script results for waiting steps, and applies them."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.base.errors import Conflict, InvalidArgument, PermissionDenied

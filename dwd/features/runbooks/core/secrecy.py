@@ -5,8 +5,6 @@ secret. A handle is replaced by its secret just before use, and only in a secret
 environment of a script.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Renders `${{ expression }}` templates in texts and values. Errors are InvalidArgument runbook.expression."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

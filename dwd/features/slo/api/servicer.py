@@ -1,7 +1,5 @@
 """Implements the Slos gRPC service, and converts objectives, budgets and explanations to messages."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Iterator
 from typing import Any

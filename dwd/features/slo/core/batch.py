@@ -1,7 +1,5 @@
 """Accumulates one node's SLO counts by minute, until they are sent to the control Raft group as one batch."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field

@@ -12,8 +12,6 @@ paid for twice, so the quarter hours of an outage cost the larger of the two amo
 Source: The Site Reliability Workbook, chapter 5, "Multiwindow, multi-burn-rate alerts".
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import field, replace
 from enum import StrEnum

@@ -5,8 +5,6 @@ The upgrade or drill must stop if the error rate exceeds both of these limits:
 * the error rate from before it began, multiplied by the constant `WORSE`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from dwd.base.frozen import frozen

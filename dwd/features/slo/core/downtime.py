@@ -1,7 +1,5 @@
 """Sums the outages of one period, apart from declared maintenance, and describes them. Times are Unix seconds."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from dwd.base.frozen import frozen

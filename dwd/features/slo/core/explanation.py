@@ -3,8 +3,6 @@
 All times are Unix seconds.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterable, Sequence
 from dataclasses import replace

@@ -6,8 +6,6 @@ and aliases therefore can do no harm.
 Source: OpenSLO v1, the `SLO` object with an inline indicator.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Collection, Iterable

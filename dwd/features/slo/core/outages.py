@@ -7,8 +7,6 @@ have had CONFIRM_SECONDS to do so, and a node that returns later can still short
 All times are Unix seconds. The log is stored, so its types may only gain fields, and those need defaults.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Defines the monthly SLO report, and decides whether its objectives were met."""
 
-from __future__ import annotations
-
 from dwd.base.frozen import frozen
 from dwd.features.slo.core.budgets import BudgetStatus
 from dwd.features.slo.core.explanation import Explanation

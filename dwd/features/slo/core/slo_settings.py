@@ -1,7 +1,5 @@
 """Defines the cluster settings for SLOs."""
 
-from __future__ import annotations
-
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from dwd.base.frozen import frozen

@@ -1,7 +1,5 @@
 """Computes with spans of time. A span is a pair of Unix seconds, which includes its start and excludes its end."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 Span = tuple[int, int]

@@ -6,8 +6,6 @@ really passed, also across a restart of the daemon. If the two disagree, the clo
 Hazard: only the wall clock spans a reboot, so a clock that is wrong after one gives an outage the wrong length.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.base.frozen import frozen

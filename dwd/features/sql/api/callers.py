@@ -1,7 +1,5 @@
 """Identifies the caller of a query that arrives through the admin API."""
 
-from __future__ import annotations
-
 from dwd.api.admin.context import OPERATOR
 from dwd.base.errors import PermissionDenied, Unauthenticated
 from dwd.features.context import FeatureContext

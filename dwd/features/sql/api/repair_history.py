@@ -1,7 +1,5 @@
 """Serves the SQL table `ledger`, which lists each node's repairs, newest first."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Iterable
 
 from dwd.api.admin.rpc.healing import call_with_peer_timeout, list_local_repairs, wanted_repairs

@@ -3,8 +3,6 @@
 A query runs on the node that received the call. The methods that list or cancel queries also call the other nodes.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Callable, Collection, Iterable, Iterator
 from contextlib import aclosing
 from dataclasses import asdict

@@ -1,7 +1,5 @@
 """Implements the SqlViews gRPC service, which manages SQL views. A view is a named pattern of files in a bucket."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import cached_property
 from typing import Any

@@ -1,7 +1,5 @@
 """Defines a query's result stream: one Head, any Batches, then one Summary. Progress may precede any of them."""
 
-from __future__ import annotations
-
 from dwd.base.frozen import frozen
 
 

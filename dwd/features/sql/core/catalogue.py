@@ -1,7 +1,5 @@
 """Defines the data sources that a query can read: system tables, views and files."""
 
-from __future__ import annotations
-
 from dataclasses import field
 
 from dwd.base.frozen import frozen

@@ -1,7 +1,5 @@
 """Converts text files to UTF-8, and lists the encodings that a query may state."""
 
-from __future__ import annotations
-
 import codecs
 from collections.abc import Iterator
 from itertools import chain

@@ -6,8 +6,6 @@ logged or recorded.
 Source: PostgreSQL manual, appendix "PostgreSQL Error Codes".
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from enum import Enum
 

@@ -1,7 +1,5 @@
 """Defines the findings of SQL injection detection."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 from dwd.base.frozen import frozen

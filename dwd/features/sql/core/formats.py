@@ -1,7 +1,5 @@
 """Defines the supported file formats, and detects a format from an object key's suffix."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 SCHEMES = ("dwd://", "s3://")

@@ -11,8 +11,6 @@ the daemon forwards without decoding. Only the task is a pickle, and it goes fro
 frame has a size limit.
 """
 
-from __future__ import annotations
-
 import struct
 from enum import IntEnum, StrEnum
 

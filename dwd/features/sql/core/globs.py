@@ -7,8 +7,6 @@ them, write that part of the pattern like a hidden name, such as `_temporary` or
 Invariant: for any pattern, matching takes time linear in the length of the key.
 """
 
-from __future__ import annotations
-
 import re
 
 from dwd.base.errors import DwError, InvalidArgument

@@ -11,8 +11,6 @@ hexadecimal. They can serve as separators because UTF-8 never contains them.
 A column with a single cell has that value in every row.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import chain

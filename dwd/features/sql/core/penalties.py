@@ -7,8 +7,6 @@ Invariant: an address's score delays a user only if that user's own score is abo
 attacker's address is therefore not delayed for a typo.
 """
 
-from __future__ import annotations
-
 import math
 from collections import OrderedDict
 from dataclasses import dataclass

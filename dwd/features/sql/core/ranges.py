@@ -1,7 +1,5 @@
 """Represents sets of values as sorted byte ranges. Text is encoded as UTF-8, and a time as eight bytes."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterable
 from typing import NamedTuple

@@ -4,8 +4,6 @@ The options have the same names as in DuckDB's file readers. No option writes an
 files being read.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any
 

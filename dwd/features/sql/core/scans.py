@@ -4,8 +4,6 @@ Invariant: a filter only narrows the scan, and nothing in a request grants acces
 filter excludes. That is harmless, because DuckDB applies the whole WHERE condition again.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncGenerator, Callable, Iterable, Mapping
 from typing import Any

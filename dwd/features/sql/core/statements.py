@@ -1,7 +1,5 @@
 """Defines a SQL statement with its options and resource limits."""
 
-from __future__ import annotations
-
 import datetime as dt
 from collections.abc import Mapping
 from dataclasses import field

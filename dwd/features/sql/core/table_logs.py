@@ -4,8 +4,6 @@ Such a table keeps the files of deleted and updated rows until it is cleaned up.
 current, so reading all of its files can return outdated rows.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 LOG_PREFIXES = {"_delta_log/": "Delta Lake", "metadata/snap-": "Iceberg", ".hoodie/": "Hudi"}

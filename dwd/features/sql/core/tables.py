@@ -1,7 +1,5 @@
 """The built-in system tables and their columns. Features add more through `dwd.features.sql.points`."""
 
-from __future__ import annotations
-
 from dwd.features.sql.core.answers import Column
 from dwd.features.sql.core.catalogue import Table
 

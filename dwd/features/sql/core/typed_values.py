@@ -1,7 +1,5 @@
 """Parses a query parameter from a type name and a string, which is how gRPC and REST send it."""
 
-from __future__ import annotations
-
 import base64
 import datetime as dt
 import math

@@ -1,7 +1,5 @@
 """Parses and formats view options, which users type as text such as `;`, `false` or `{'day': 'DATE'}`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from contextlib import suppress

@@ -4,8 +4,6 @@ The socket is either the worker's control socket (`line`) or one of its data soc
 is untrusted.
 """
 
-from __future__ import annotations
-
 import asyncio
 import select
 import socket

@@ -8,8 +8,6 @@ Invariants:
 * At most one batch of rows is queued for the caller, and the daemon holds one more.
 """
 
-from __future__ import annotations
-
 import asyncio
 import pickle  # nosec B403 - the daemon only writes a pickle, and never reads one
 import weakref

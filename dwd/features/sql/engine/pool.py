@@ -7,8 +7,6 @@ Invariants:
   therefore cannot use up workers faster than the template can fork them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from collections import deque

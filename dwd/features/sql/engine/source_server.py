@@ -1,7 +1,5 @@
 """Serves a SQL worker process's requests for files and table rows, and counts the bytes that the worker reads."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import AsyncGenerator, AsyncIterator

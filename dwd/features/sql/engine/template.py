@@ -4,8 +4,6 @@ Invariant: the template reaps a worker only after the daemon has told it to end 
 cannot give the worker's pid to another process.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import os

@@ -1,7 +1,5 @@
 """Lists and opens objects for a query, under the rules that the S3 API applies to the same caller."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager

@@ -7,8 +7,6 @@ Invariants:
   never reads has none.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 from contextlib import aclosing

@@ -4,8 +4,6 @@ Hazard: the cache holds the decrypted data of all callers, and checks no permiss
 who has just been authorized to open that exact object version.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import OrderedDict
 from collections.abc import Callable, Hashable, Sequence

@@ -6,8 +6,6 @@ Invariant: client requests are counted only while queries are reading. At other 
 client requests.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import AsyncIterator, Hashable

@@ -6,8 +6,6 @@ Invariant: a view reveals no more than its files would. Its name and pattern are
 keys under that pattern. Its columns are shown only to callers who may also read those objects.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace

@@ -8,8 +8,6 @@ recognize block comments or escapes. It mistakes the apostrophe in /* it's */ fo
 it confuses code with strings, and can alter string values. `normalize_whitespace` prevents this.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import replace

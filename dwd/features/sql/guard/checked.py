@@ -3,8 +3,6 @@
 `Vocabulary` holds the extra names that a SQL dialect allows. `Checked` is a statement that has been accepted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import field
 from typing import Any

@@ -4,8 +4,6 @@ Invariant: an edit inserts only constants and safely quoted names. It never inse
 cause SQL injection.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

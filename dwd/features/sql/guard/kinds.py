@@ -1,7 +1,5 @@
 """Checks that a text contains a single read-only statement, before DuckDB sees it."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Sequence
 

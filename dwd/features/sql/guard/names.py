@@ -8,8 +8,6 @@ Table functions can access files, so they have an allowlist. Most scalar functio
 denylist. tests/unit/features/sql/guard/test_functions.py fails when DuckDB adds an unclassified function.
 """
 
-from __future__ import annotations
-
 import difflib
 from collections.abc import Callable, Iterator
 

@@ -3,8 +3,6 @@
 The patterns and options are passed as values to the code that creates those views.
 """
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_left
 from collections.abc import Callable, Mapping, Sequence

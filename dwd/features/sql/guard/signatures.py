@@ -6,8 +6,6 @@ so a call to one indicates an attack scanner.
 Source: OWASP Web Security Testing Guide, "Testing for SQL Injection".
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import re2

@@ -13,8 +13,6 @@ parts of the text:
     CUT           a comment that ends the text and has no meaningful content
 """
 
-from __future__ import annotations
-
 import operator
 import re
 import string

@@ -4,8 +4,6 @@ Hazard: this tokenizer may disagree with DuckDB's parser, which decides what run
 rely on these tokens alone.
 """
 
-from __future__ import annotations
-
 import re
 import string
 from collections.abc import Iterator

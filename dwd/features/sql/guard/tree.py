@@ -4,8 +4,6 @@ Parsing uses a separate DuckDB connection, which has no data and no external acc
 connection only as a parameter value, so it is never executed there.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator
 from functools import cache

@@ -8,8 +8,6 @@ a query.
 Payloads evade filters with encodings, so these are undone: URL, HTML, escapes, homoglyphs, hex and base64.
 """
 
-from __future__ import annotations
-
 import base64
 import html
 import re

@@ -1,7 +1,5 @@
 """Manages the connection to one PostgreSQL client: bounded buffering in both directions, and the upgrade to TLS."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import Callable

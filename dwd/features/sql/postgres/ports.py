@@ -1,7 +1,5 @@
 """Defines the interfaces and options that the PostgreSQL listener needs from its node."""
 
-from __future__ import annotations
-
 import math
 import ssl
 from collections.abc import Callable

@@ -8,8 +8,6 @@ Invariants:
 Source: RFC 5802, RFC 7677; RFC 5929 for tls-server-end-point.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import re

@@ -1,7 +1,5 @@
 """Accepts PostgreSQL connections and manages their lifecycle."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from contextlib import suppress

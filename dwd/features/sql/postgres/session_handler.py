@@ -5,8 +5,6 @@ It passes each client message to the session's state machine, and performs the a
 Invariant: a session ends when its key or token is no longer valid, or when it has been idle for too long.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 import zoneinfo

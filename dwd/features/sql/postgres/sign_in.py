@@ -7,8 +7,6 @@ Invariants:
 * Each sign-in attempt goes through the request middleware, like any other request.
 """
 
-from __future__ import annotations
-
 import secrets
 from dataclasses import field
 from functools import partial

@@ -1,7 +1,5 @@
 """Builds the PostgreSQL listener from this node's settings, keys and tokens."""
 
-from __future__ import annotations
-
 import hmac
 import math
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Identifies the caller of a query that is authenticated by a token."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from dwd.api.admin.tokens import operator_role

@@ -1,7 +1,5 @@
 """Defines the JSON request and response bodies of the REST endpoints for SQL queries."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import asdict
 from typing import Annotated, Any, Literal

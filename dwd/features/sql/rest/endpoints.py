@@ -3,8 +3,6 @@
 POST /api/v1/sql runs a query, and GET /api/v1/sql/pages/{cursor} fetches the rest of its result.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Awaitable, Callable
 from dataclasses import replace

@@ -8,8 +8,6 @@ Invariants:
 * Once the caller loses access to anything that the query read, no more pages are sent.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections import Counter

@@ -5,8 +5,6 @@ Invariant: a client cannot mistake a stream that fails later for a complete one.
 an error instead of a summary. An Arrow stream is cut in the middle of a message, and its connection is aborted.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator
 

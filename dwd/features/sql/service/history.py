@@ -1,7 +1,5 @@
 """Defines the query history entries that operators see."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import StrEnum
 

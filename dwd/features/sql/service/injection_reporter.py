@@ -10,8 +10,6 @@ Invariants, which keep an attack from flooding these logs:
 * The control group keeps one event per user for each quarter of an hour.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 

@@ -5,8 +5,6 @@ at any time, which frees its worker process and its place under the concurrency 
 Invariants: the handler gets either a summary or an error. It gets no more result parts once the query is stopped.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import AsyncGenerator, AsyncIterator

@@ -6,8 +6,6 @@ Invariants: every query is recorded once, in the audit log and the history, befo
 records never contain a literal from the query text or the value of a parameter.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import deque

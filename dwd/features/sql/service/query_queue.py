@@ -6,8 +6,6 @@ Invariants:
 * One user's queries start in the order in which they arrived.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter, deque
 from collections.abc import AsyncIterator, Callable

@@ -1,7 +1,5 @@
 """The cluster's settings for SQL."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 from dwd.base.ids import NodeId

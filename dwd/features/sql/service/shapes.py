@@ -3,8 +3,6 @@
 The redacted text is called the statement's "shape". Audit records and the query history show only the shape.
 """
 
-from __future__ import annotations
-
 import re
 
 from dwd.base.remarks import mask_secrets

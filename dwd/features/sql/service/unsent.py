@@ -3,8 +3,6 @@
 The limit on concurrent queries does not bound this memory, because a query ends before its last batch is sent.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import AsyncGenerator

@@ -8,8 +8,6 @@ Hazard: usage is saved only every SAVE_SECONDS. A node therefore sees other node
 crash loses the usage counted since the last save.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections import Counter, defaultdict
 from dataclasses import dataclass

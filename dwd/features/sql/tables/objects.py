@@ -1,7 +1,5 @@
 """Scans the `objects` and `object_versions` tables. Each key range is authorized like an S3 listing."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Mapping
 from contextlib import suppress
 from dataclasses import replace

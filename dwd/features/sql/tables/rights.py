@@ -4,8 +4,6 @@ Each kind of scan corresponds to an admin API method. An operator may run the sc
 allows that operator to call the method.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Serves a query worker's requests to scan system tables. Nothing in a request is trusted."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Iterable
 from contextlib import aclosing
 from itertools import islice

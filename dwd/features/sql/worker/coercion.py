@@ -4,8 +4,6 @@ DuckDB casts a string to the type of the other operand. So "2.5" becomes 3 next 
 time next to a date. This module gives such a parameter a type that preserves its value, or rejects it.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 import re
 from collections import defaultdict

@@ -3,8 +3,6 @@
 If the daemon rejects a request, it sends no reply. It fails the query and kills the worker instead.
 """
 
-from __future__ import annotations
-
 import os
 import pickle  # nosec B403 - for the order, which comes from the daemon
 import queue

@@ -3,8 +3,6 @@
 Source: duckdb.org, "Securing DuckDB".
 """
 
-from __future__ import annotations
-
 import duckdb
 
 from dwd.base.units import KIB

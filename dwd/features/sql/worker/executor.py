@@ -3,8 +3,6 @@
 The query must already be validated, and its files and tables must be registered with DuckDB.
 """
 
-from __future__ import annotations
-
 import re
 import threading
 from collections.abc import Callable, Iterator, Mapping

@@ -1,7 +1,5 @@
 """Converts a worker's exceptions to the errors of `dwd.features.sql.core.errors`, removing internal details."""
 
-from __future__ import annotations
-
 import difflib
 import json
 import re

@@ -6,8 +6,6 @@ is what keeps it away from the node's keys and data.
 Source: landlock(7). The numbers of Landlock's system calls are the same on all CPU architectures.
 """
 
-from __future__ import annotations
-
 import os
 import struct
 from contextlib import suppress

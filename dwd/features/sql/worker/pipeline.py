@@ -1,7 +1,5 @@
 """Runs a worker's lifecycle: warm up, receive one query, check it, bind its sources and send the result."""
 
-from __future__ import annotations
-
 import os
 from functools import partial
 

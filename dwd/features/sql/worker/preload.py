@@ -4,8 +4,6 @@ A sandboxed worker cannot import anything, so this must happen before the fork.
 Hazard: nothing here may leave a thread running, because a process with threads cannot fork safely.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 import gc
 import importlib

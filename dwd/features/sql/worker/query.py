@@ -1,7 +1,5 @@
 """Defines the state that a SQL worker process uses while it checks, compiles and runs its query."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from duckdb import DuckDBPyConnection

@@ -9,8 +9,6 @@ Hazard: a seccomp filter cannot read the flags of clone3, so it cannot tell a ne
 therefore fails clone3 with ENOSYS. The C library then falls back to clone, whose flags the filter can read.
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import math

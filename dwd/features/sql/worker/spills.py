@@ -8,8 +8,6 @@ DuckDB's own encryption is not used, because it needs the httpfs extension. The 
 Invariant: the key is only in the memory of one query's process, so nothing can decrypt the files after it exits.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 import os
 import threading

@@ -5,8 +5,6 @@ Invariants:
 * The template has only one thread, so it can fork safely.
 """
 
-from __future__ import annotations
-
 import os
 import select
 import shutil

@@ -1,7 +1,5 @@
 """Recognizes from samples of its object count that most of a bucket was deleted, and whether that is routine."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

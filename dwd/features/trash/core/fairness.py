@@ -1,7 +1,5 @@
 """Chooses the bucket whose trash gives way next."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 

@@ -8,8 +8,6 @@ The trash may always keep as much as is free beside it. It gives way to writes a
 deletions: emptying a nearly full store drops next to nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from dwd.base.frozen import frozen

@@ -1,7 +1,5 @@
 """Follows how far back the trash of a bucket reaches while it gives way."""
 
-from __future__ import annotations
-
 from dwd.base.units import DAY_SECONDS, HOUR_SECONDS
 
 REMEMBERED_SECONDS = 2 * DAY_SECONDS

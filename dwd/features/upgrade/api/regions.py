@@ -1,7 +1,5 @@
 """Implements the admin service "RegionUpgrades" on top of `dwd.features.upgrade.regions`."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any
 

@@ -4,8 +4,6 @@ Upgrades are recorded in the control Raft group. Their status matters most durin
 leader, the status is therefore read from the local replica and marked as stale.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """Parses the arguments of the job "upgrade.roll" into an `UpgradeSpec`. Omitted arguments get their defaults."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from dwd.base.choices import parse_choice

@@ -10,8 +10,6 @@ The canary and its peers are measured over the same period. High load, a slow di
 the peers too, so they do not fail the canary.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

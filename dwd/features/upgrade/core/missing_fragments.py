@@ -4,8 +4,6 @@ It needs no count of blocks, which takes hours in a large shard. The layouts in 
 for repair, and such a device is taken as empty. The caller waits for the blocks that are marked.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import replace
 

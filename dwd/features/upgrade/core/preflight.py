@@ -4,8 +4,6 @@ Invariant: a check fails if its facts could not be gathered. An operator can wai
 checks where the operator may have better information, or may accept the risk (docs/upgrades.md#how-upgrades-work).
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """Defines a snapshot of every daemon's status, and the health conditions that an upgrade waits for."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import field
 

@@ -3,8 +3,6 @@
 `dwctl upgrade status`, `status`, `why`, `doctor` and the alerts all use this module, so they cannot disagree.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from enum import StrEnum
 

@@ -3,8 +3,6 @@
 Finalizing removes these values, so that an upgraded store behaves like a new one. None of them restricts access.
 """
 
-from __future__ import annotations
-
 from dwd.base.frozen import frozen
 from dwd.base.settings.declaration import Stored
 from dwd.features.upgrade.core.values import FINALIZE

@@ -7,8 +7,6 @@ Hazard: during an upgrade, both the old and the new release read these stored cl
 be added, but never removed or changed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import field, replace
 from enum import StrEnum

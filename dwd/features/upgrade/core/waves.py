@@ -8,8 +8,6 @@ All nodes of a wave are in one failure domain, such as one zone. Every bucket is
 a domain. A wave of several nodes never contains more than a third of the cluster.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 
 from dwd.base.errors import InvalidArgument

@@ -5,8 +5,6 @@ The token is read for each call, because the kubelet replaces it. No connection 
 Source: kubernetes.io, "Accessing the Kubernetes API from a Pod" and "Kubernetes API Concepts".
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import ssl

@@ -1,7 +1,5 @@
 """Defines the `[kubernetes]` section of dwd.toml, for a node that runs as a pod."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from pydantic import Field

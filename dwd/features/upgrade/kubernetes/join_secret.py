@@ -10,8 +10,6 @@ later loses its volume, it finds the ID and joins like any other pod. It therefo
 the same Service.
 """
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Mapping
 from contextlib import suppress

@@ -3,8 +3,6 @@
 A pod requests and receives its token through a shared Kubernetes Secret (`JoinSecret`).
 """
 
-from __future__ import annotations
-
 from dwd.api.admin.joins import create_token
 from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome
 from dwd.base.ids import CONTROL_GROUP

@@ -1,7 +1,5 @@
 """Defines the interface to the Kubernetes API server."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from dwd.features.upgrade.kubernetes.core.objects import Document, Resource

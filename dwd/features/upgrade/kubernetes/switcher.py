@@ -1,7 +1,5 @@
 """Changes the release of a node by changing the StatefulSet of its pod."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress

@@ -3,8 +3,6 @@
 Nodes outside Kubernetes never import this module.
 """
 
-from __future__ import annotations
-
 import os
 
 from dwd.features.audit.recording.context import AuditContext

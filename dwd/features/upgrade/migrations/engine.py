@@ -7,8 +7,6 @@ Invariants:
 * A rollback ends only when no replica and no Raft log holds data or commands of a later version.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 

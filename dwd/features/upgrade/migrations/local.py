@@ -1,7 +1,5 @@
 """Performs one node's part of migrations: reporting versions, dry runs on its replicas, and log truncation."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Mapping

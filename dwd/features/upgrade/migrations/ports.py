@@ -1,7 +1,5 @@
 """Defines the interfaces through which migrations reach the metadata and the nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Protocol
 

@@ -1,7 +1,5 @@
 """Describes the progress of each migration in a cluster, and the result of a dry run."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import StrEnum
 

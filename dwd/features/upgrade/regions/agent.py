@@ -8,8 +8,6 @@ to it. Each region stores its own weight, outside the configuration that all reg
 needs no agreement from a majority of the regions.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace

@@ -6,8 +6,6 @@ Invariant: the job lowers the traffic weight of only one region at a time. It re
 fails or is canceled.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager

@@ -4,8 +4,6 @@ The job first claims a region, which gives it exclusive control of that region's
 weight, which is the percentage of its usual traffic that the region receives.
 """
 
-from __future__ import annotations
-
 from dataclasses import field
 
 from dwd.base.frozen import frozen

@@ -3,8 +3,6 @@
 Each rollout is a record in the control Raft group, keyed by the ID of its job.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import assert_never
 

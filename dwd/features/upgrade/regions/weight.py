@@ -4,8 +4,6 @@ A multi-region upgrade lowers the weight while it upgrades this region. The weig
 control Raft group, so it is available at once, even without a quorum.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.base.clock import Clock

@@ -4,8 +4,6 @@ An upgrade job uses it to query a node's data format versions, dry-run migration
 may call it (`dwd.api.plugins.access`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -4,8 +4,6 @@ A rolling upgrade starts from a cluster that is finalized at the previous series
 be stopped as a whole.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 from functools import partial

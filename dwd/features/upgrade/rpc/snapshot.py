@@ -3,8 +3,6 @@
 It uses only calls that the previous release supports, because the nodes may still run it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 

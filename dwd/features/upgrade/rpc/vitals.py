@@ -3,8 +3,6 @@
 It uses only calls that the previous release supports, because the nodes may still run it.
 """
 
-from __future__ import annotations
-
 from dwd.api.admin.rpc.snapshot import decode_snapshot
 from dwd.api.admin.snapshot import ClusterSnapshot
 from dwd.base.ids import NodeId

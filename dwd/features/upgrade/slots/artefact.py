@@ -7,8 +7,6 @@
 The same wheels and key always give the same bytes.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import shutil

@@ -3,8 +3,6 @@
 The active slot is never removed, and the previous one is kept for a rollback.
 """
 
-from __future__ import annotations
-
 from dwd.base.errors import SafetyRefused
 from dwd.base.frozen import frozen
 from dwd.base.releases import Release

@@ -6,8 +6,6 @@ safe to repeat, and may raise OSError.
 Source: PEP 405 (pyvenv.cfg), and the PyPA's "Binary distribution format".
 """
 
-from __future__ import annotations
-
 import importlib.metadata
 import os
 import platform

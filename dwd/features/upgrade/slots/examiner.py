@@ -1,7 +1,5 @@
 """Checks whether an installed release could run here, by calling that release's own read-only commands."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import json

@@ -5,8 +5,6 @@ the next attempt resumes after the last unpacked wheel. If it fails with an erro
 disk gets its space back.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Callable

@@ -14,8 +14,6 @@ Invariants:
   directory can therefore only choose among the installed releases.
 """
 
-from __future__ import annotations
-
 import fcntl
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager

@@ -5,8 +5,6 @@ supervisor takes the role of systemd, and receives the daemon's READY, STATUS an
 `dwd.node.standby` implements the child's side.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -9,8 +9,6 @@
 Invariant: an entry named after a release is always a complete slot, even after a power failure.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import re

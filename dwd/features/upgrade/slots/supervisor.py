@@ -6,8 +6,6 @@ serves. A release that fails to load therefore causes no interruption.
 Invariant: a new daemon leaves standby, and opens its data and ports, only after the old one has exited.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable, Sequence

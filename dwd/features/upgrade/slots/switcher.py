@@ -1,7 +1,5 @@
 """Switches nodes to another release by calling each node's supervisor, the process that starts and stops its daemon."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from dwd.base.installation import Fitness, Installation

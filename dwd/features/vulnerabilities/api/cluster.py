@@ -3,8 +3,6 @@
 The scan result of an unreachable node is reported as unknown.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Mapping

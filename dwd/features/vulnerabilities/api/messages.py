@@ -1,7 +1,5 @@
 """Converts software components, vulnerability findings and scan results to protobuf messages and back."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from dataclasses import asdict, replace

@@ -11,8 +11,6 @@ Invariant: the header is parsed only after the signature is verified, and the ad
 verified.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Parses third-party documents into typed values. A document with an unexpected shape is rejected as a whole."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from pydantic import BaseModel, ConfigDict, StringConstraints, ValidationError

@@ -7,8 +7,6 @@ reason = "dwd parses no HTML"
 until = 2027-03-31            # the last day, in UTC
 """
 
-from __future__ import annotations
-
 from datetime import date
 from typing import Annotated
 

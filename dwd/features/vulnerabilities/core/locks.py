@@ -1,7 +1,5 @@
 """Parses the pinned package versions of a pip lock file, as written by `make lock` or `pip freeze`."""
 
-from __future__ import annotations
-
 from packaging.requirements import InvalidRequirement, Requirement
 from packaging.utils import canonicalize_name
 

@@ -8,8 +8,6 @@ Invariants:
   make those vulnerabilities look fixed.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace

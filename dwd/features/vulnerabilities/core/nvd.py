@@ -6,8 +6,6 @@ Source: NIST, "CVE API" 2.0; NIST IR 7695 for the names of products (CPE).
 Hazard: conditions such as "only on Windows" are ignored, so a CVE with such a condition is reported on every system.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field

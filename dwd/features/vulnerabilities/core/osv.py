@@ -5,8 +5,6 @@ OSV also holds the advisories of GitHub and of the Python Packaging Authority.
 Source: the OSV schema, version 1.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Annotated
 

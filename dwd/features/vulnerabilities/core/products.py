@@ -4,8 +4,6 @@ The National Vulnerability Database (NVD) tags many CVEs with a product identifi
 by keywords, or by the organization that published them.
 """
 
-from __future__ import annotations
-
 import re
 
 from dwd.base.frozen import frozen

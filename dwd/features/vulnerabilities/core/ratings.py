@@ -1,7 +1,5 @@
 """Turns CVSS vectors into ratings. Source: FIRST, CVSS 2, 3.1 and 4.0, "Qualitative Severity Rating Scale"."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import cvss

@@ -3,8 +3,6 @@
 Source: OASIS, "Static Analysis Results Interchange Format" 2.1.0.
 """
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Writes a software bill of materials in CycloneDX 1.6. Importing this module is slow."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
 

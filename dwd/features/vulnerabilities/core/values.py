@@ -4,8 +4,6 @@ Hazard: nodes, dwctl and users store a `Scan` as JSON, and later releases read i
 gain fields, and each new field needs a default.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 from dataclasses import replace

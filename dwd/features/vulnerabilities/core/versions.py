@@ -3,8 +3,6 @@
 Source: PEP 440; the OSV schema, "Evaluation".
 """
 
-from __future__ import annotations
-
 import operator
 import re
 from collections.abc import Iterable

@@ -3,8 +3,6 @@
 If one source fails, the scan is marked as incomplete, and the other sources are still queried.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import field, replace

@@ -3,8 +3,6 @@
 It also fetches the severity scores of advisories that the OSV database has not rated.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Iterable
 

@@ -3,8 +3,6 @@
 Neither installs or builds anything, so no code of a package runs.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

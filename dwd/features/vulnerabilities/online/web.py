@@ -5,8 +5,6 @@ and may point to private addresses. Like pip-audit, this module uses the proxy t
 `[egress] proxy` says otherwise.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from http import HTTPStatus

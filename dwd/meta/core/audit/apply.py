@@ -8,8 +8,6 @@ Invariants:
 * the records under one root were all appended in the same hour.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import assert_never

@@ -10,8 +10,6 @@ entry in the search index. That entry lists the span's search terms, which are t
                      32 bytes previous hash | 32 bytes hash | u32 length | event
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import accumulate

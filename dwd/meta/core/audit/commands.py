@@ -3,8 +3,6 @@
 Names on the wire call the audit log a "trail", and an audit event an "act".
 """
 
-from __future__ import annotations
-
 from dwd.base import gates
 from dwd.base.formats.audit.roots import Root
 from dwd.base.frozen import frozen

@@ -7,8 +7,6 @@ Invariants:
   their answers can be compared.
 """
 
-from __future__ import annotations
-
 from hashlib import sha256
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Reads the audit log's state from its database: the head of the log, the Merkle roots, the size and the voters."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from dwd.base.formats.audit.records import GENESIS

@@ -4,8 +4,6 @@ Invariants: a reader or writer token acts as an existing user. Tokens are delete
 the same name inherits none.
 """
 
-from __future__ import annotations
-
 import json
 from typing import assert_never
 

@@ -1,7 +1,5 @@
 """Dispatches each command of the control group, the Raft group for cluster-wide state, to its handler."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import assert_never
 

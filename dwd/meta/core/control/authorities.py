@@ -7,8 +7,6 @@ The private key of a staged CA is encrypted with the cluster keyring. Keyring ro
 so that key never needs re-encrypting. The private keys of old CAs are not kept.
 """
 
-from __future__ import annotations
-
 import re
 from typing import assert_never
 

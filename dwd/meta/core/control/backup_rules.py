@@ -4,8 +4,6 @@ Such a piece is a table or a kind of record in the control Raft group. "The lost
 backup being restored.
 """
 
-from __future__ import annotations
-
 from enum import Enum
 
 from dwd.base.frozen import frozen

@@ -1,7 +1,5 @@
 """Reads little of each bucket, for readers that must cover all buckets and cannot afford to decode each row."""
 
-from __future__ import annotations
-
 from dwd.base.policy import Criticality, Policy, Tier
 from dwd.base.units import MIB
 from dwd.meta.core.control import documents

@@ -3,8 +3,6 @@
 Deleting a bucket takes two commands: one begins the deletion, and another cancels or finishes it.
 """
 
-from __future__ import annotations
-
 from dwd.base.errors import AlreadyExists, Busy, Conflict, InvalidArgument, NotFound
 from dwd.base.formats.bucket_owners import OWNER_GRANT, encode_owner_grant
 from dwd.base.settings.keys import Scope

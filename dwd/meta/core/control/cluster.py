@@ -1,7 +1,5 @@
 """Applies the commands that initialize the cluster, store a setting, and replace the shard map."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from itertools import pairwise

@@ -8,8 +8,6 @@ A layout is a numbered table that places data on devices. A bucket's epoch rises
 shards can reject writes based on older settings.
 """
 
-from __future__ import annotations
-
 from dataclasses import field
 from enum import IntEnum
 

@@ -8,8 +8,6 @@ Documents are deleted with the bucket. The bucket's classification (data labels,
 an exception: `dwd.meta.core.control.protections` also keeps it elsewhere.
 """
 
-from __future__ import annotations
-
 from dwd.base import gates
 from dwd.base.errors import Busy, Conflict, InvalidArgument, NotFound
 from dwd.base.formats.bucket_owners import OWNERS, decode_owner

@@ -1,7 +1,5 @@
 """Defines the stored form of a background job: its plan, its progress, and the lease of the node that runs it."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

@@ -16,8 +16,6 @@ Invariants:
 * a finished job never changes again.
 """
 
-from __future__ import annotations
-
 import re
 from typing import assert_never
 

@@ -1,7 +1,5 @@
 """Checks that the secrets in a command are encrypted with the current version of the cluster's keyring."""
 
-from __future__ import annotations
-
 from dwd.base.errors import Busy
 from dwd.meta.core.control.state import Control
 from dwd.meta.core.tx import Reader

@@ -9,8 +9,6 @@ An encrypted secret is called a box. A rotation has three steps:
 A rotation never rewrites object data. That data depends on bucket keys and named keys, which are only re-encrypted.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import assert_never

@@ -4,8 +4,6 @@ A layout is a numbered table that says which devices store which blocks. A stage
 An old layout is retired once rebalancing has moved all blocks to newer layouts.
 """
 
-from __future__ import annotations
-
 import hashlib
 from typing import assert_never
 

@@ -1,7 +1,5 @@
 """Looks up nodes and devices from operator input: by id or id prefix, and nodes also by name."""
 
-from __future__ import annotations
-
 from dwd.base.errors import NotFound
 from dwd.base.ids import NodeId, hex_id
 from dwd.base.short_ids import resolve_id_prefix

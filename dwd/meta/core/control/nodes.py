@@ -1,7 +1,5 @@
 """Applies the commands that add, update and remove nodes and devices."""
 
-from __future__ import annotations
-
 from dwd.base.errors import AlreadyExists, Busy, Conflict, InvalidArgument, NotFound, PermissionDenied, SafetyRefused
 from dwd.base.ids import ID_BITS, DeviceId, NodeId, hex_id
 from dwd.base.settings.keys import Scope

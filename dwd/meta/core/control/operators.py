@@ -11,8 +11,6 @@ any certificate with that operator's name, until the operator renews its certifi
 Invariant: once an enabled admin with an unexpired certificate exists, no command removes the last such admin.
 """
 
-from __future__ import annotations
-
 from typing import assert_never
 
 from dwd.base import gates

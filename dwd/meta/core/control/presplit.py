@@ -5,8 +5,6 @@ so a boundary never falls between two objects of one bucket. Each bucket therefo
 is split.
 """
 
-from __future__ import annotations
-
 import string
 
 from dwd.base.errors import InvalidArgument

@@ -3,8 +3,6 @@
 Every node has a replica of this group, so the queries run locally, mostly through `ControlView`.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from operator import attrgetter
 

@@ -7,8 +7,6 @@ This table has only the quotas for this region. A quota across all regions is st
 bucket or user (`dwd.meta.core.control.replication.accounts`).
 """
 
-from __future__ import annotations
-
 from dwd.base import gates
 from dwd.base.errors import Conflict, InvalidArgument, NotFound
 from dwd.meta.core.control.commands import NO_QUOTA, Holder, Quota, SetQuota

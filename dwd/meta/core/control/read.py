@@ -1,7 +1,5 @@
 """Answers the queries of the control group, the Raft group for cluster-wide state, from its SQLite tables."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import LiteralString
 

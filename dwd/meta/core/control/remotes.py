@@ -4,8 +4,6 @@ The table `remotes` holds each server's address and credentials, by name. It exi
 Raft group.
 """
 
-from __future__ import annotations
-
 import re
 from typing import assert_never
 

@@ -8,8 +8,6 @@ Invariants:
 * A shard's group ID is never reused, and its key range never changes.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from typing import assert_never

@@ -1,7 +1,5 @@
 """Defines immutable types for the table rows of the control group, the Raft group for cluster-wide state."""
 
-from __future__ import annotations
-
 from dataclasses import field
 from enum import IntEnum
 

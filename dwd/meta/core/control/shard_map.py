@@ -3,8 +3,6 @@
 The map also lists the shard splits and merges that are in progress.
 """
 
-from __future__ import annotations
-
 from dwd.base.errors import NotFound
 from dwd.base.frozen import frozen
 from dwd.base.ids import AUDIT_GROUP, GroupId, JobId, NodeId, ShardEpoch

@@ -4,8 +4,6 @@ It holds the database transaction. It also tracks which parts of the data change
 caches.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 from dwd.base.errors import InvalidArgument

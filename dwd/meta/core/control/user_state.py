@@ -1,7 +1,5 @@
 """Reads everything that the control group stores about one user, and the names of all users."""
 
-from __future__ import annotations
-
 from dwd.base.frozen import frozen
 from dwd.meta.core.control import quotas, read
 from dwd.meta.core.control.commands import Holder, Quota

@@ -1,7 +1,5 @@
 """Applies the commands for users, access keys and join tokens."""
 
-from __future__ import annotations
-
 from dwd.base.errors import AlreadyExists, Busy, Conflict, InvalidArgument, NotFound, PermissionDenied
 from dwd.base.ids import stamp_ms
 from dwd.meta.core.control import api_tokens, quotas

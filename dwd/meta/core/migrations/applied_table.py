@@ -3,8 +3,6 @@
 While a migration is still rewriting rows (a backfill), its row also holds a cursor that records the progress.
 """
 
-from __future__ import annotations
-
 from dataclasses import astuple
 
 from dwd.base.migrations import Scope

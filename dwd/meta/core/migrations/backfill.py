@@ -5,8 +5,6 @@ Invariants:
 * a failed batch changes nothing and is refused identically on every replica, so the group keeps serving.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The ordered list of all schema migrations of Raft groups. docs/upgrades.md#format-migrations says how to add one."""
 
-from __future__ import annotations
-
 from dwd.meta.core.control.iam import table as iam
 from dwd.meta.core.migrations import applied_table, commands
 from dwd.meta.core.migrations.migration import GROUP_SCOPES, Migration

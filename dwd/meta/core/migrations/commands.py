@@ -4,8 +4,6 @@ A group's active version is the schema version that its log has activated. A bac
 rewrites existing rows in batches.
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
 
 from dwd.base import gates

@@ -9,8 +9,6 @@ starting with the last migration.
 Hazard: a statement may depend only on the group's rows. It must not use the time or random numbers.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import field
 from typing import LiteralString

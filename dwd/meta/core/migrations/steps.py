@@ -4,8 +4,6 @@ Invariant: a step that is refused changes nothing. A group moves to the next ver
 have finished rewriting rows (their backfills).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 

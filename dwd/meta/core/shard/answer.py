@@ -1,7 +1,5 @@
 """Dispatches each shard query to its handler."""
 
-from __future__ import annotations
-
 from typing import get_args
 
 from dwd.base.errors import VersionRefused

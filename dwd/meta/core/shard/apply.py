@@ -1,7 +1,5 @@
 """Dispatches each shard command to its handler."""
 
-from __future__ import annotations
-
 from typing import assert_never
 
 from dwd.meta.core.receipt import Receipt

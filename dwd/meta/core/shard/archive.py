@@ -8,8 +8,6 @@ A storage class may keep its data in a remote tier, but uploads always write to 
 `dwd.meta.core.shard.blocks` marks each new block outside the standard class, so that it is moved later.
 """
 
-from __future__ import annotations
-
 from dwd.base.errors import InvalidArgument
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import classes, deferred_moves, moves, versions

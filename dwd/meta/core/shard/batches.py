@@ -1,7 +1,5 @@
 """Splits a list of object versions to delete into batches, each small enough for one Raft command."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 
 from dwd.base.limits import BLOCK_BYTES

@@ -14,8 +14,6 @@ Invariants:
 * A name may instead identify a small object inside a shared block (`bundles.members`), with its own reference count.
 """
 
-from __future__ import annotations
-
 import struct
 from collections import Counter
 from collections.abc import Sequence

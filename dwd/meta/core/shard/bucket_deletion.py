@@ -1,7 +1,5 @@
 """Applies SealBucket and UnsealBucket, the shard's steps in deleting a bucket."""
 
-from __future__ import annotations
-
 from dwd.base.errors import Conflict
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import cursors

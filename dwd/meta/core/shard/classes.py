@@ -8,8 +8,6 @@ From version 11 on, new blocks of other classes also start with `due` set. Their
 uploads never write there directly.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from dwd.base import gates

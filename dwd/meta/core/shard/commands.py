@@ -8,8 +8,6 @@ group for cluster-wide state. A shard that knows a newer epoch raises Conflict m
 then read the bucket again and retry. While the bucket is being deleted, the shard raises Busy meta.bucket_sealed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import field, replace
 

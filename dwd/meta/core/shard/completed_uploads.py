@@ -3,8 +3,6 @@
 The command ExpireAbandoned deletes these records, using the same age limit as for abandoned uploads.
 """
 
-from __future__ import annotations
-
 from dwd.base.ids import Stamp
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import versions

@@ -6,8 +6,6 @@ When the shard's leader changes, the new leader resumes the scans from these pos
 the values. A bucket's cursors are deleted with the bucket.
 """
 
-from __future__ import annotations
-
 from dwd.base import gates
 from dwd.base.errors import Busy, InvalidArgument
 from dwd.base.ids import LogIndex, Stamp

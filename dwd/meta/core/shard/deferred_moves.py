@@ -10,8 +10,6 @@ handled like an expired restore, which also moves a version's blocks to the vers
 Releases that do not support shard version 19 treat the row as an expired restore, and remove it.
 """
 
-from __future__ import annotations
-
 from dwd.base import gates
 from dwd.meta.core.shard.drain import DrainKind
 from dwd.meta.core.tx import INTEGER_MAX, At, Reader, Tx, has_version

@@ -6,8 +6,6 @@ each Drain command does some of it.
 Invariant: one Drain command handles at most `limit` rows, plus one row of a block list (up to 1,000 blocks).
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator
 from enum import IntEnum

@@ -5,8 +5,6 @@ is applied. For example, a noncurrent version becomes the latest again if the ne
 checked again here, including its number of newer versions.
 """
 
-from __future__ import annotations
-
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import stamp_ms
 from dwd.base.sql_text import placeholders

@@ -11,8 +11,6 @@ Invariants:
 * an encrypted block is always referenced whole, because its ciphertext is bound to its place in one object.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple

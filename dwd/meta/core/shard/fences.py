@@ -9,8 +9,6 @@ row is deleted only once its ID is below that counter, so even a very late comma
 If the table has FENCES_MAX rows, new jobs are refused until SweepFences deletes some.
 """
 
-from __future__ import annotations
-
 from dwd.base.errors import Busy
 from dwd.base.ids import JobId
 from dwd.meta.core.fencing import Fence, make_fenced_error

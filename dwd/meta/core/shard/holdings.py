@@ -9,8 +9,6 @@ deleted.
 The counts show how many more device losses a bucket can survive, without a scan of its blocks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ Invariant: the only version that an import can replace is the key's "null" versi
 must be the one that the command names in `Imported.replaces`.
 """
 
-from __future__ import annotations
-
 from dwd.base.errors import Conflict, InvalidArgument, PermissionDenied, Unavailable
 from dwd.base.ids import stamp_ms
 from dwd.base.strong_buckets import strong_unsupported_error

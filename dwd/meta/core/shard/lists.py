@@ -3,8 +3,6 @@
 The list is temporary ("leased"), and can expire, until an object or a part takes it over.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from dwd.base.blocks import StoredBlock

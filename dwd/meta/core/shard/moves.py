@@ -5,8 +5,6 @@ share its blocks, which take the warmest class among them (`waiting_moves`; for 
 from the archive moves them to the standard class.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from itertools import islice

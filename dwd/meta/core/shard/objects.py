@@ -1,7 +1,5 @@
 """Reads, replaces and deletes object rows, and checks the preconditions of writes."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from dwd.base.errors import Conflict, NotFound

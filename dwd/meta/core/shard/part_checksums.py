@@ -5,8 +5,6 @@ They are a column of the object's manifest, which is the table row that lists it
 Invariant: a manifest has either no checksums, or one for each part in part order.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from dwd.base import gates

@@ -1,7 +1,5 @@
 """Applies the commands that put, delete and copy objects."""
 
-from __future__ import annotations
-
 from dwd.base.errors import Conflict, InvalidArgument, InvariantViolation, NotFound
 from dwd.base.limits import INLINE_BYTES_MAX, OBJECT_BYTES_MAX
 from dwd.base.units import KIB

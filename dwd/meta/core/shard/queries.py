@@ -1,7 +1,5 @@
 """The queries of a shard. A page has at most `limit` items, and never more than QUERY_PAGE_MAX."""
 
-from __future__ import annotations
-
 from dataclasses import field
 
 from dwd.base.frozen import frozen

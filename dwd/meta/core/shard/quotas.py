@@ -5,8 +5,6 @@ command's `room` field, and the shard compares that with its own exact usage. So
 bucket that lies entirely in one shard.
 """
 
-from __future__ import annotations
-
 from dwd.base.errors import PermissionDenied
 from dwd.base.versions import NULL_VERSION, Versioning
 from dwd.meta.core.shard import objects, versions

@@ -1,7 +1,5 @@
 """Computes key ranges for listings: where a prefix ends, and which common prefix a delimiter gives a key."""
 
-from __future__ import annotations
-
 LAST = b"\xff" * 8
 """A value that sorts after every key, because the byte FF never occurs in UTF-8."""
 

@@ -5,8 +5,6 @@ objects is cheap. Every row of the table `versions` is examined in Python, becau
 newer version replaced it.
 """
 
-from __future__ import annotations
-
 from dwd.base.ids import Stamp
 from dwd.base.versions import NULL_VERSION
 from dwd.meta.core.shard import objects, versions

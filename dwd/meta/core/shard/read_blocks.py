@@ -1,7 +1,5 @@
 """Answers the block and usage queries of repair, garbage collection and status reports."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.base.blocks import get_placement_bits

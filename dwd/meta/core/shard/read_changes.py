@@ -3,8 +3,6 @@
 Invariant: all changes made by one command are returned in the same page.
 """
 
-from __future__ import annotations
-
 import json
 from itertools import chain, zip_longest
 from typing import LiteralString

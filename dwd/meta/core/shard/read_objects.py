@@ -1,7 +1,5 @@
 """Reads and lists objects. Listings cost O(page): common prefixes are skipped by seeking past them."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterator
 from dataclasses import replace

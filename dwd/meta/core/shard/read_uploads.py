@@ -1,7 +1,5 @@
 """Answers the queries for multipart uploads."""
 
-from __future__ import annotations
-
 from dwd.base.ids import LogIndex, Stamp
 from dwd.meta.core.shard.queries import (
     PAGE_BYTES_MAX,

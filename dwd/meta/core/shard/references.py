@@ -7,8 +7,6 @@ Dropping the last reference to a local block queues it for garbage collection. D
 block only marks it as unused in this shard.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Sequence
 

@@ -1,7 +1,5 @@
 """Applies RevertKeys, which makes earlier versions current again by adding versions that share their blocks."""
 
-from __future__ import annotations
-
 from dwd.base.errors import InvalidArgument, Unavailable
 from dwd.base.versions import LATEST, NULL_VERSION
 from dwd.meta.core.receipt import Receipt

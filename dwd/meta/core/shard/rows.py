@@ -1,7 +1,5 @@
 """Immutable types for the rows of a shard's tables."""
 
-from __future__ import annotations
-
 from dataclasses import field
 
 from dwd.base.blocks import BundleMember, StoredBlock

@@ -3,8 +3,6 @@
 The data takes the warmest class among those versions, so none is stored worse than its own class promises.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from dwd.base.header_format import FORMAT_WITH_MORE, decode_header_parts

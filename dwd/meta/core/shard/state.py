@@ -8,8 +8,6 @@ Replicas may batch the same entries differently, but must end up with identical 
 counts are all zero is deleted.
 """
 
-from __future__ import annotations
-
 from operator import itemgetter
 
 from dwd.base.blocks import StoredBlock

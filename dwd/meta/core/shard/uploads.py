@@ -1,7 +1,5 @@
 """Applies the commands that create, complete and abort multipart uploads, and that store or copy their parts."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

@@ -4,8 +4,6 @@ Source: AWS, "Locking objects with Object Lock". Compliance retention can only b
 bypassed with permission.
 """
 
-from __future__ import annotations
-
 from typing import assert_never
 
 from dwd.base.errors import Conflict, InvalidArgument, NotFound, PermissionDenied

@@ -18,8 +18,6 @@ Invariants:
 Source: AWS, "How S3 Versioning works".
 """
 
-from __future__ import annotations
-
 from typing import LiteralString
 
 from dwd.base import gates, writers

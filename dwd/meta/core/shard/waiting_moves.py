@@ -5,8 +5,6 @@ so the index on that column finds the copies of an object. When the data loses a
 (`deferred_moves`). A row is only a hint: readers check the version that it names.
 """
 
-from __future__ import annotations
-
 import hashlib
 
 from dwd.base.ids import BlockId

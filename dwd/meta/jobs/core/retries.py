@@ -7,8 +7,6 @@ node that takes the job over continues from the stored time, and time without a 
 resets the time.
 """
 
-from __future__ import annotations
-
 import re
 
 from dwd.base.errors import DwError, NoSpace

@@ -5,8 +5,6 @@ therefore rarely compete, and need no coordinator. The control Raft group still 
 only avoids refused requests and balances the load.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections import Counter
 from collections.abc import Collection, Sequence

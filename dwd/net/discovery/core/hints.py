@@ -13,8 +13,6 @@ Invariants:
 * once the control group has committed a hint's address, any other address that it commits later replaces the hint.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 
 from dwd.base.frozen import frozen

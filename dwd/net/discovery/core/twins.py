@@ -4,8 +4,6 @@ Every peer applies the same rule to what the twins say about themselves, so all 
 address that the control group has committed ends the matter, because all nodes agree on that address.
 """
 
-from __future__ import annotations
-
 from enum import Enum
 
 from dwd.base.frozen import frozen

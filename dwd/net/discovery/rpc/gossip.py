@@ -9,8 +9,6 @@ Invariant: a node's address is not replaced while another daemon answers there a
 prefers the newcomer (`dwd.net.discovery.core.twins`). Raft messages and fragments go only to that one address.
 """
 
-from __future__ import annotations
-
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Any
 

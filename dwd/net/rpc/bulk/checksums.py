@@ -3,8 +3,6 @@
 TCP's own checksum misses many errors.
 """
 
-from __future__ import annotations
-
 from dwd.base.checksum import crc32c
 from dwd.base.errors import Unavailable
 from dwd.net.rpc.exchange.core.batches import Scattered, get_buffers

@@ -4,8 +4,6 @@ The dialer fetches a single-use ticket from the node over gRPC, connects to the 
 ticket. If that fails, the stream runs over gRPC instead.
 """
 
-from __future__ import annotations
-
 import asyncio
 import struct
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """Counts the streams that lack a bulk socket, by peer and cause. Their data passes through the peer's daemon."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager

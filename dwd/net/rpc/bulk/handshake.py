@@ -8,8 +8,6 @@ can read it and still pass the connection to another process. With TLS, the tick
 caller must also present the same certificate with which it fetched the ticket.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl

@@ -6,8 +6,6 @@ To limit abuse, the port closes every connection at once while no ticket is wait
 limited in number and duration. At worst, an attacker can make a stream fall back to gRPC.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import AsyncIterator, Awaitable, Callable

@@ -1,7 +1,5 @@
 """Opens streams between the processes of one node over Unix sockets, which need neither TLS nor authentication."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable
 from contextlib import ExitStack

@@ -9,8 +9,6 @@ Invariants:
 * Direct streams to a node open one at a time, so a restarted node gets no burst of handshakes.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Callable

@@ -5,8 +5,6 @@ A bulk socket is a dedicated TCP connection for data between nodes. The server s
     offer      [port u16][ticket (32)], big-endian
 """
 
-from __future__ import annotations
-
 import asyncio
 import resource
 import secrets

@@ -4,8 +4,6 @@
 in-memory implementation and one that injects faults. `tests/contract/test_carriers.py` tests their common contract.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Protocol
 

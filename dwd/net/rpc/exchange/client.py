@@ -4,8 +4,6 @@ All requests from one event loop iteration are sent in one message. One timer pe
 stream is never reconnected: `dwd.net.rpc.exchange.links` opens a new one.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable
 

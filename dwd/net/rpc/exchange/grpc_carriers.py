@@ -6,8 +6,6 @@ Hazard: gRPC raises CancelledError both when this task is canceled and when the 
 `Task.cancelling` tells the two cases apart.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable
 from contextlib import suppress

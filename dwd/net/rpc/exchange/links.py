@@ -1,7 +1,5 @@
 """Keeps RPC streams to other nodes. A stream opens on demand, and reopens after it breaks or the address changes."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Any

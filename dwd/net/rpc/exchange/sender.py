@@ -4,8 +4,6 @@ Invariants: queued messages of one priority are sent in order, once or not at al
 opened, the queued messages are dropped. The caller is responsible for sending them again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Sequence

@@ -3,8 +3,6 @@
 Responses from one event loop iteration are sent in one message. A request has a task only if its handler starts one.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Protocol

@@ -7,8 +7,6 @@ A large message is received straight into a buffer of its own. A message's buffe
 memoryviews of it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import struct

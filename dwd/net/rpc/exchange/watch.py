@@ -1,7 +1,5 @@
 """Detects a peer that has stopped reading, with one timer per stream instead of one per message."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

@@ -4,8 +4,6 @@ Invariant: when this node relays, it connects only to the gRPC listener of a clu
 relay.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import TYPE_CHECKING

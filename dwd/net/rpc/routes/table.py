@@ -13,8 +13,6 @@ suffer most from packet loss.
 Invariant: routes have no cycles. If node A is reached through node B, then B is never reached through A.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AsyncExitStack, suppress

@@ -1,7 +1,5 @@
 """Forwards connections from a local socket to another node's gRPC listener over an alternative route."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import secrets

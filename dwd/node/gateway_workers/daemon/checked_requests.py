@@ -6,8 +6,6 @@ request, and RELEASE afterward. Between the two calls, the request is open.
 Invariant: the middleware's observers see each such request exactly once, even if its worker dies.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 from dwd.base.errors import DwError, Unavailable

@@ -1,7 +1,5 @@
 """The daemon's handle on one gateway worker process."""
 
-from __future__ import annotations
-
 import select
 import subprocess
 from collections.abc import AsyncIterator, Callable, Sequence

@@ -4,8 +4,6 @@ The worker fetches each reply in steps (see `Step`). Each request buffers at mos
 of its reply.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import aclosing, suppress
 

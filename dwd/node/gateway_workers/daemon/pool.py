@@ -5,8 +5,6 @@ socket's connections instead. So a worker that dies loses only its own connectio
 start still serves S3.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import AsyncIterator

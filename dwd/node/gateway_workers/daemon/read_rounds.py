@@ -8,8 +8,6 @@ Invariants:
 * A round continues if the worker that started it exits, because other workers may be waiting for it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Handles the calls of gateway workers, provides the daemon's state to them, and processes their reports."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 from dwd.api.s3.server import S3Server

@@ -3,8 +3,6 @@
 The client's body is read only when the daemon asks for a piece of it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Callable
 from contextlib import suppress

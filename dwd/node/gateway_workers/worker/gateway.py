@@ -3,8 +3,6 @@
 The server is made of the same components as the daemon's own.
 """
 
-from __future__ import annotations
-
 import socket
 from contextlib import AsyncExitStack, suppress
 

@@ -7,8 +7,6 @@ daemon's database directly. For a write, the worker encodes the command in its o
 routes the encoded bytes.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

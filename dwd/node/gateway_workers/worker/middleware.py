@@ -1,7 +1,5 @@
 """Runs a gateway worker's request checks and audit logging in the daemon, since a worker has neither of its own."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from itertools import count

@@ -1,7 +1,5 @@
 """Runs a gateway worker process until its daemon disconnects."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import signal

@@ -10,8 +10,6 @@ Invariants:
 * A command is dropped if its caller cancels before the batch is sent.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable

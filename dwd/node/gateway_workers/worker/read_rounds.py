@@ -8,8 +8,6 @@ Invariants:
 * Clocks only decide when a read times out. They never affect which data a read may see.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

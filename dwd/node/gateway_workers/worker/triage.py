@@ -7,8 +7,6 @@ change after the decision, so that the request needs a component that only the d
 the client is told to retry.
 """
 
-from __future__ import annotations
-
 from dwd.api.points import GUARDED_BUCKETS
 from dwd.api.s3.core.head import RequestHead
 from dwd.api.s3.core.routing import Operation

@@ -1,7 +1,5 @@
 """The client side of the SetAside service."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import grpc

@@ -1,7 +1,5 @@
 """The SetAside service, with which `dwd set-aside export` reads objects through the local daemon."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 from dwd.api.admin.rpc.base import Context

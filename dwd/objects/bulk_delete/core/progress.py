@@ -3,8 +3,6 @@
 Progress refers to keys and never to shards, because shards can split and merge.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Parses the arguments of a bulk deletion job."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from dwd.base.errors import InvalidArgument

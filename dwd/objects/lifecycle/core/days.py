@@ -1,7 +1,5 @@
 """Defines the setting that shortens a day in lifecycle rules, so that tests need not wait for real days."""
 
-from __future__ import annotations
-
 from dwd.base.settings.declaration import Setting, Stored, Values
 from dwd.base.settings.kinds import OrWord, Whole
 from dwd.base.units import DAY_SECONDS

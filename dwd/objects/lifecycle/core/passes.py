@@ -5,8 +5,6 @@ starts when the bucket's rules change. A pass scans only keys that match a rule'
 for some rule.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """Decides which buckets the lifecycle worker looks at next, so that it never walks all of them in one step."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import OrderedDict
 from collections.abc import Iterable, Sequence

@@ -1,7 +1,5 @@
 """Describes lifecycle rules for operators."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from dwd.objects.core.lifecycle_rules import Filter, Rule, When

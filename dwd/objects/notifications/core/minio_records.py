@@ -1,7 +1,5 @@
 """Builds webhook messages in MinIO's format. Source: the messages of MinIO's release 2025-01-20."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from urllib.parse import quote_plus

@@ -1,7 +1,5 @@
 """Builds webhook messages. Source: AWS, "Event message structure", versions 2.1 and 2.3."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from typing import NamedTuple

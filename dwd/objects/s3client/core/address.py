@@ -3,8 +3,6 @@
 Source: AWS "Virtual hosting of buckets", "Amazon S3 endpoints and quotas".
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from urllib.parse import urlsplit

@@ -1,7 +1,5 @@
 """Lists the optional S3 features, and chooses the conditional headers that a server supports."""
 
-from __future__ import annotations
-
 import re
 from enum import StrEnum
 

@@ -4,8 +4,6 @@ Source: AWS GetObject, HeadObject, PutObject; "User-defined object metadata" (se
 encoded words).
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from urllib.parse import quote, urlencode
 

@@ -5,8 +5,6 @@ The check uses constant memory, and does not assume that the keys are sorted.
 Source: R. P. Brent's cycle detection. Each page's last key is compared with the one saved at page 1, 2, 4, 8 and so on.
 """
 
-from __future__ import annotations
-
 from dwd.objects.s3client.core.answers import malformed_response_error
 
 EMPTY_PAGES_MAX = 1_000

@@ -6,8 +6,6 @@ they finish. An error body may be a proxy's page instead of S3 XML.
 Source: AWS "Error responses", "CopyObject" (on errors during the copy).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

@@ -6,8 +6,6 @@ SHA-256 is known.
 Source: AWS "Authenticating Requests: Using the Authorization Header" and "... Using Query Parameters".
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 from collections.abc import Mapping

@@ -6,8 +6,6 @@ Each request waits a random part of the pause, so that they do not all return at
 Source: AWS Architecture Blog, "Exponential Backoff And Jitter" (full jitter); AWS "Retry behavior".
 """
 
-from __future__ import annotations
-
 from dwd.base import backoff
 from dwd.base.clock import Rng
 from dwd.base.errors import Busy, Corrupt, DwError

@@ -1,7 +1,5 @@
 """Keeps the keys in which a mirror's target still differs: those that failed, and those that it holds back."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Iterable, Mapping

@@ -10,8 +10,6 @@ the entry is ignored whenever both ETags are MD5s of the data, and the ETags are
 look like an MD5 but are not one. They are stored with the prefix `W/`, so that their entry is not ignored.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from enum import Enum

@@ -1,7 +1,5 @@
 """Defines the ways in which an object can differ between the source and the target of a transfer."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 from dwd.base.frozen import frozen

@@ -11,8 +11,6 @@ a mark without these two.
 Invariant: a mirror changes nothing in a remote copy without writing its mark anew, not even its tags.
 """
 
-from __future__ import annotations
-
 import json
 import zlib
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Chooses the part sizes of a multipart copy."""
 
-from __future__ import annotations
-
 from dwd.base.units import GIB, MIB
 from dwd.objects.core.ranges import ByteRange
 

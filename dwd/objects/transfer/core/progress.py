@@ -6,8 +6,6 @@ Invariant: the result of `encode` stays under CURSOR_BYTES_MAX, however long the
 are counted but not listed.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from dataclasses import asdict, field, replace

@@ -13,8 +13,6 @@ Invariant: a time of the target's clock is compared only with other times of tha
 CLOCK_SKEW_MS_MAX.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import field, replace
 

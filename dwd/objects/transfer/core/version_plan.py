@@ -4,8 +4,6 @@ A copy gets the time that the source server lists. Servers list only seconds or 
 time get consecutive timestamps, the oldest first.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Compares what two regions have of a key, and tells whether a reservation can still lead to a write."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from dwd.base.crdt.clock import region_of

@@ -7,8 +7,6 @@ the target then gets all its changes, which include its reservations. `Region.su
 cleared when a third region fails over to a secondary.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from dwd.base.failovers import Failover, FailoverKind, Outcome

@@ -4,8 +4,6 @@ A region cannot tell a cut uplink from a broken link to the other regions by ask
 still reach it in the second case, and so do the load balancers. A node that is not probed never counts as cut off.
 """
 
-from __future__ import annotations
-
 REGULAR_PROBES, REGULAR_SECONDS = 3, 5.0
 """Probes count as a load balancer's once this many have arrived, over at least this long."""
 SILENCE_SECONDS_MIN = 3.0

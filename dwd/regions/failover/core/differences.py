@@ -7,8 +7,6 @@ Clients that keep their URL must reach the target once their DNS name leads ther
 a difference in names is a warning only if nothing explains it.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import replace

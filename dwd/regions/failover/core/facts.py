@@ -3,8 +3,6 @@
 Releases exchange these values as JSON, so new fields need defaults. They are never stored: a stale fact is unknown.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import field
 

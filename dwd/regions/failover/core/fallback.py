@@ -4,8 +4,6 @@ Regions that are all isolated must keep serving, also in the seconds after they 
 not, because it lacks what the others acknowledged meanwhile.
 """
 
-from __future__ import annotations
-
 import math
 
 from dwd.regions.failover.core.returns import WAIT_MS

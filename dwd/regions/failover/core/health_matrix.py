@@ -1,7 +1,5 @@
 """Derives each region's health, and the kind of network partition, from reports of which regions reach each other."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 from dwd.base.failovers import Partition, Risk

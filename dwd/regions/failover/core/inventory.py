@@ -1,7 +1,5 @@
 """Describes a region's local configuration, and the findings from comparing two regions. Neither holds secrets."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping
 from dataclasses import field, replace

@@ -1,7 +1,5 @@
 """Turns the judgment of a loss and the survivor's weaknesses into findings, verdicts and lines of text."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 

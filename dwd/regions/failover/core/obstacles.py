@@ -3,8 +3,6 @@
 Differences in configuration are found by `differences.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from dwd.base.regions import FederationConfig, RegionState

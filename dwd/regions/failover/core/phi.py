@@ -3,8 +3,6 @@
 Source: Hayashibara et al. 2004, "The phi accrual failure detector".
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 

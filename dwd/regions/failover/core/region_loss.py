@@ -11,8 +11,6 @@ Hazard: the rules repeat those of `dwd.regions.replication.quorum`, `dwd.regions
 `dwd.regions.strong`. `tests/claims/federation.py` compares them with real daemons.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 

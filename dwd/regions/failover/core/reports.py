@@ -1,7 +1,5 @@
 """The reachability and replication reports that regions exchange."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 

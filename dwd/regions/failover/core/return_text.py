@@ -1,7 +1,5 @@
 """Describes a region's return to service for operators."""
 
-from __future__ import annotations
-
 from dwd.base.regions import Federation, RegionState
 from dwd.base.units import counted, format_bytes, format_duration
 from dwd.regions.failover.core.returns import Phase, Return, Source, estimate_seconds

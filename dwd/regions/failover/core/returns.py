@@ -10,8 +10,6 @@ Invariants:
   wait for each other.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from enum import IntEnum

@@ -12,8 +12,6 @@ Invariants:
 * At least one region always accepts writes.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.base.errors import Conflict, InvalidArgument, SafetyRefused

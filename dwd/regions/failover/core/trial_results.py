@@ -7,8 +7,6 @@ Invariant: a result that is missing or too old is reported as a gap, and never a
 Hazard: other releases read these values as JSON, so new fields need defaults.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import field
 

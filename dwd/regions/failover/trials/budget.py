@@ -3,8 +3,6 @@
 Each purpose may draw on the budget only until the hour's spending has reached that purpose's limit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import Enum, auto
 

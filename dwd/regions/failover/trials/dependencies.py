@@ -4,8 +4,6 @@ Invariant: no trial commits an object. A probe is a block that no metadata refer
 replication, quotas and backups never see it. If the node dies during a trial, the orphan sweep deletes the block.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterator, Sequence

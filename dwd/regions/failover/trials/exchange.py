@@ -1,7 +1,5 @@
 """Asks regions for their readiness trials, and answers their requests for this region's."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 

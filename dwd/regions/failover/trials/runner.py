@@ -8,8 +8,6 @@ object, and the shards keep no totals by key. So only a search of all its versio
 key. The search reads only metadata, and is not stored, because the next write could disprove it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import Counter, defaultdict

@@ -6,8 +6,6 @@ It uses the `Reader` of GetObject on this region's own metadata. No other region
 consistency level or read-through setting.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import secrets

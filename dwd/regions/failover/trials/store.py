@@ -1,7 +1,5 @@
 """Stores the results of readiness trials and their budget in the control group, so that all nodes share them."""
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Collection, Mapping
 from dataclasses import field, replace

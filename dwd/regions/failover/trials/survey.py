@@ -1,7 +1,5 @@
 """Finds the replicated buckets of this region, and the profiles and tiers in which each has data."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Mapping, Sequence

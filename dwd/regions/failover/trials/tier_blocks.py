@@ -4,8 +4,6 @@ Block rows are in random order and have no index by bucket. A common kind of blo
 search for a rare one may take several rounds.
 """
 
-from __future__ import annotations
-
 import secrets
 
 from dwd.base.clock import Clock

@@ -1,7 +1,5 @@
 """Functions that compute a changed federation config. They are idempotent, because a change may be tried twice."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.base.crdt.clock import REGION_ID_MAX

@@ -6,8 +6,6 @@ it is not allowed to change this list.
 Source: docs/regions.md#how-regions-work.
 """
 
-from __future__ import annotations
-
 import hashlib
 from dataclasses import replace
 

@@ -8,8 +8,6 @@ initial window is similar. Large requests are therefore spread over several conn
 use a separate connection. `dwd.regions.membership.endpoints` chooses among the endpoints of a region.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Blocks requests to and from other regions while this region may be running on rolled-back disks."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Any, Protocol
 

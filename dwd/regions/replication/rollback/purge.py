@@ -11,8 +11,6 @@ Hazard: if the peer has lost an old version without noticing, that looks like a 
 removed too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace

@@ -10,8 +10,6 @@ disks that produced that watermark, not on another copy. So if the watermark say
 writes up to the time of such a write, the peer had acknowledged that write too.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress

@@ -5,8 +5,6 @@ replication blocked, this region deletes what the peer has deleted (the purge). 
 comparison with the peer finds nothing missing. Clients are refused during both steps.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass, field

@@ -3,8 +3,6 @@
 Only nodes of the same cluster may call the service, dwd.geo.v1.Delegation.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Any
 

@@ -3,8 +3,6 @@
 A config is "opening" while strong consistency is being enabled, then active, and "closing" while it is being disabled.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.base.errors import InvalidArgument

@@ -5,8 +5,6 @@ the key's current write only increases.
 Source: Rystsov 2018, "CASPaxos: replicated state machines without logs".
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import assert_never

@@ -1,7 +1,5 @@
 """Converts dwd's metrics to OpenTelemetry's data model."""
 
-from __future__ import annotations
-
 from typing import cast
 
 from opentelemetry.sdk.metrics import Exemplar

@@ -8,8 +8,6 @@ Hazard: the OpenTelemetry SDK does not expose that response, so the exporters ov
 test fails if a new SDK version removes that method.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Mapping
 from threading import Condition, Thread

@@ -4,8 +4,6 @@ The clocks of two nodes are never compared. Spans that came back from another pr
 requested them, assuming equal network delay in both directions.
 """
 
-from __future__ import annotations
-
 import json
 import secrets
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """Documents that clients send: a good one of each kind, what reads it, and what writes it again."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import partial

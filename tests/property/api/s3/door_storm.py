@@ -3,8 +3,6 @@
 It knows what it was told before: the ids of uploads and versions, and where listings go on.
 """
 
-from __future__ import annotations
-
 import re
 import tempfile
 from pathlib import Path

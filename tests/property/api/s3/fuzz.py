@@ -4,8 +4,6 @@ Each seed is a document, a head, a chunked body and a form for their parsers, an
 over a real node. The first that fails ends the run, with its seed; `--only SEED` tells that one again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 

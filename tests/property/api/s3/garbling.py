@@ -1,7 +1,5 @@
 """What clients send, changed a little, as a seed says: most of it is still read far enough to do harm."""
 
-from __future__ import annotations
-
 import random  # noqa: TID251 - requests from seeds
 import re
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Heads of requests as clients send them, a little wrong, and everything that reads them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -3,8 +3,6 @@
 What was read and is written again is read as the same; bodies are the same however they are cut.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import fields, is_dataclass
 

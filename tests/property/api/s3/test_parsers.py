@@ -1,7 +1,5 @@
 """Whatever strangers send is read or refused: some seeds of what `make fuzz` runs for longer."""
 
-from __future__ import annotations
-
 from tests.property.api.s3.parsers import read_all
 
 

@@ -1,7 +1,5 @@
 """The laws of merging, over states that three regions can really reach."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import permutations
 

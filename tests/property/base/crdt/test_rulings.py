@@ -1,7 +1,5 @@
 """One key in the shards of three regions under `priority`, with every entry delivered alone and at any time."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import permutations
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The laws of retention."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import datetime
 

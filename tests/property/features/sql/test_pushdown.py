@@ -1,7 +1,5 @@
 """A query gives the same rows over its narrowed scans as over the whole tables."""
 
-from __future__ import annotations
-
 import datetime as dt
 from collections import Counter
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Whatever order crashes, pauses, cuts and operators' wishes come in: a job ends once, with every effect, or undone."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """However nodes move, whatever is lost and whoever lies: nobody is misled for good, in the end all know all."""
 
-from __future__ import annotations
-
 import asyncio
 import tempfile
 from pathlib import Path

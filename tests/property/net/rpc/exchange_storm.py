@@ -5,8 +5,6 @@ nothing was changed as bytes, whoever is answered has the right answer; whatever
 and nothing stays behind. A third of the storms are calm: then everybody is answered.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random  # noqa: TID251 - storms from seeds
 from collections.abc import Sequence

@@ -4,8 +4,6 @@
 the same world.
 """
 
-from __future__ import annotations
-
 import random  # noqa: TID251 - stories from seeds
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field

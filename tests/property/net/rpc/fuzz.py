@@ -4,8 +4,6 @@ Each seed is a story for both cores against their model, and every tenth one a s
 messages that expect no answers. The first that fails ends the run, with its seed; `--only SEED` tells that one again.
 """
 
-from __future__ import annotations
-
 import logging
 
 from tests.property.fuzzing import run

@@ -4,8 +4,6 @@ Whatever happens, what is heard is in the order of its purpose and never comes t
 the peer only moves now and then, and everything is heard.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random  # noqa: TID251 - storms from seeds
 from typing import Any

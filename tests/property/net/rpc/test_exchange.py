@@ -1,7 +1,5 @@
 """The cores of an exchange against a model: whatever the wire, the peer, the callers and the clock do."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

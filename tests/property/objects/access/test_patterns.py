@@ -1,7 +1,5 @@
 """Patterns agree with the plain definition of wildcards, whatever is matched against what."""
 
-from __future__ import annotations
-
 from functools import cache
 
 from hypothesis import example, given

@@ -2,8 +2,6 @@
 owner of a bucket never loses hold of its policy.
 """
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 

@@ -2,8 +2,6 @@
 all that was acknowledged.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from pathlib import Path

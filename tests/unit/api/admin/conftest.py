@@ -1,7 +1,5 @@
 """Admin services on real servers with real certificates; what stands behind them is as each test says."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
 from types import SimpleNamespace

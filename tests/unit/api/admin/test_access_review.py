@@ -1,7 +1,5 @@
 """`access who` and `access of` find every grant, with its keys, conditions and reason."""
 
-from __future__ import annotations
-
 import json
 from fnmatch import fnmatchcase
 from functools import partial

@@ -1,7 +1,5 @@
 """Verbs that ask every node: workers, over real calls."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

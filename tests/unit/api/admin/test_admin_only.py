@@ -1,7 +1,5 @@
 """An operator who is no admin cannot blind what watches operators."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any

@@ -1,7 +1,5 @@
 """The BucketAccess service over a real object service: what it explains, shows and sets."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """What is said of certificates and authorities that end soon."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.api.admin.context import CertificateStatus

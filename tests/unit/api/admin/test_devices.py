@@ -1,7 +1,5 @@
 """What the Devices service tells of devices, here and elsewhere, and what it orders."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """What is not known is absent, and never 0: sums over shards some of which have no leader that answers."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

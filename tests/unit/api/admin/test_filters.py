@@ -1,7 +1,5 @@
 """A filter or a matcher that can match nothing is corrected or refused."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Any

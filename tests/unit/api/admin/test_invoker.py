@@ -1,7 +1,5 @@
 """All in-process callers of the admin API record a refusal alike."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from unittest.mock import MagicMock
 

@@ -1,7 +1,5 @@
 """Letting nodes in: tokens, and joins over real connections made with what a token holds."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
 from pathlib import Path

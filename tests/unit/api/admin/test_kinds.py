@@ -1,7 +1,5 @@
 """The declarations of kinds fit together, and backups and rollbacks follow a new one without any other change."""
 
-from __future__ import annotations
-
 from collections import Counter
 from pathlib import Path
 from unittest.mock import AsyncMock

@@ -1,7 +1,5 @@
 """A group without a leader says what it waits for, and names a command."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.api.admin.rpc.leaderless import explain_missing_leader

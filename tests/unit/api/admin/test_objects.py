@@ -1,7 +1,5 @@
 """Objects through the admin service: an upload is stored whole or not at all."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Operators as a node's admin service admits, renews and issues them."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass, field, replace
 from datetime import timedelta

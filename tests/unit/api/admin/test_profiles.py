@@ -1,7 +1,5 @@
 """What operators are told of profiles, on a cluster of three nodes."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

@@ -1,3 +1,1 @@
 """Quotas as operators set them."""
-
-from __future__ import annotations

@@ -1,7 +1,5 @@
 """Groups put together from what every node says of its replicas, over real calls."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """What only the forms of release 1.4 have counts at once, and becomes a replicated record."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """A recovery that may cost audit records says so, in the audit log and in its result."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from types import SimpleNamespace
 from unittest.mock import AsyncMock

@@ -1,7 +1,5 @@
 """No node that runs is given up by a recovery, whether it tells what it holds or not."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.api.admin.rpc import recovery

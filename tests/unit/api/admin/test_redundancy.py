@@ -1,7 +1,5 @@
 """What a bucket is said to hold of its promise: the sum over its shards, or that nobody can say."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from types import SimpleNamespace
 from typing import Any

@@ -1,7 +1,5 @@
 """Storage classes on remotes as operators deal with them: tried before they are set, kept while anything is there."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from functools import partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Remotes as a node's admin service takes them: checked, sealed, never told again."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from types import SimpleNamespace
 from typing import Any

@@ -1,7 +1,5 @@
 """An edit of access states what it replaces, and the public access block follows the bucket policy."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

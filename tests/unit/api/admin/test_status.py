@@ -1,7 +1,5 @@
 """What the cluster's health is called, and what an operator is told about it."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Tokens of the REST API, over a real control group."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import aclosing
 from functools import partial

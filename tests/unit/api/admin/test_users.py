@@ -1,7 +1,5 @@
 """Users and access keys, over a real control group."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """The Validation service: what it tells of fields, and its verdicts."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`dwctl why` goes by what the nodes tell now: situations, and the words that must be said of them."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A console with one page of its own, on a real listener, with a manual clock and a servicer that a test steers."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import re

@@ -1,7 +1,5 @@
 """Guessing an imported key's secret in the console is limited, and does not keep its owner out."""
 
-from __future__ import annotations
-
 from unittest.mock import AsyncMock, Mock
 
 from dwd.api.console.user_site.sign_in import CHOSEN_FAILURES, UserSignIn

@@ -1,7 +1,5 @@
 """The console's templates and static files."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 import tomllib

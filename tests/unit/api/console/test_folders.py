@@ -1,7 +1,5 @@
 """Sorted listings, and archives of folders."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from io import BytesIO
 from urllib.parse import parse_qsl

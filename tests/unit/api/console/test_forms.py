@@ -1,7 +1,5 @@
 """The forms for rules and tags, and the conditional calls behind the console's changes."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Live parts and the life of sessions, by a manual clock."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

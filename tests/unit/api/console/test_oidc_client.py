@@ -1,7 +1,5 @@
 """The code flow against a provider that can lie. tests/console/test_access_in_chromium.py uses a real one."""
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """The pages of data and operations, rendered from answers that a healthy test cluster never gives."""
 
-from __future__ import annotations
-
 import html
 import json
 import re

@@ -1,7 +1,5 @@
 """Single sign-on that requires the provider to report a second factor."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """What strangers, other sites and stored names can do to the console: nothing."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator
 

@@ -1,7 +1,5 @@
 """Forms show sizes as people type them, and saving a form does not round them."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """The limits on users' console sessions, and the keys that users make."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.api.admin import users

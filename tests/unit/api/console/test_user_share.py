@@ -1,7 +1,5 @@
 """Busy users leave operators a share of the admin listener."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 from unittest.mock import AsyncMock, Mock

@@ -1,7 +1,5 @@
 """What Overview and Topology make of answers that a young and small cluster never gives."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

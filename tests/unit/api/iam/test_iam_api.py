@@ -1,7 +1,5 @@
 """The IAM API through boto3: the grant and its bounds, what changes mean for S3, and bad input."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Callable

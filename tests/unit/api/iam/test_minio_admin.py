@@ -1,7 +1,5 @@
 """MinIO's admin calls, event listeners and webhook targets, on one node."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncIterator

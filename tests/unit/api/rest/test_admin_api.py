@@ -1,7 +1,5 @@
 """The admin API as JSON: the same services as gRPC's, at the places that the protos give them."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

@@ -1,7 +1,5 @@
 """Batches of blobs: who may ask for them, and what room they take."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Blobs and their buckets over HTTP."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import hashlib

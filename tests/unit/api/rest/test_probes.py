@@ -1,7 +1,5 @@
 """What probes and scrapers get, without a token and however busy the node is."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import pytest

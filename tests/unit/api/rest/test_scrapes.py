@@ -1,7 +1,5 @@
 """/metrics: the form that is asked for, many scrapers at once, and scrapers that never finish."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 from collections.abc import AsyncGenerator

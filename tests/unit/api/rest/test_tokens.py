@@ -1,7 +1,5 @@
 """Who may call, what a token allows, and how often."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Who may do what through S3: policies, lists, ownership, the block on public access, callers who do not sign."""
 
-from __future__ import annotations
-
 import json
 
 from lxml import etree

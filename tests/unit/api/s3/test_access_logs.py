@@ -1,7 +1,5 @@
 """Access logs: what a line tells, and that they come where the bucket wants them."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import AsyncIterator

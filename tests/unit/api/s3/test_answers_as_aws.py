@@ -1,7 +1,5 @@
 """Requests that go wrong, or look odd, and the code with which AWS answers each."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import AsyncIterator
 from urllib.parse import quote

@@ -3,8 +3,6 @@
 Path traversal and its encodings are judged by `tests/unit/base/validation/test_paths.py` too.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import pytest

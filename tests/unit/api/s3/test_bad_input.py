@@ -1,7 +1,5 @@
 """Bad and odd requests from the socket to the real object service, and the status and code that AWS gives each."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import hashlib

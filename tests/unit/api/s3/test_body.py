@@ -1,7 +1,5 @@
 """Bodies from pieces on a socket to verified buffers."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import hashlib

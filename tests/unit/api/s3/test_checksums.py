@@ -1,7 +1,5 @@
 """Checksums of objects, parts and copies, through the gateway on the real service."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import AsyncIterator
 from pathlib import Path

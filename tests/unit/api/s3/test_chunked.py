@@ -1,7 +1,5 @@
 """The aws-chunked decoder."""
 
-from __future__ import annotations
-
 import itertools
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """The readiness trial tells a listener that works from one that has not answered."""
 
-from __future__ import annotations
-
 from dwd.api.s3.connection_trial import TRIAL_HEADER
 from dwd.base.admission import Admission
 from dwd.base.errors import Busy

@@ -1,7 +1,5 @@
 """The S3 listener's connections over real sockets: half-sent heads, limits, a lack of descriptors."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import socket

@@ -1,7 +1,5 @@
 """CORS rules: read, kept, shown again, and applied to origins."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import pytest

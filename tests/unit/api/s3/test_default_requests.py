@@ -1,7 +1,5 @@
 """Any region works unless one is configured, and MinIO's lenient requests gain no access."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A server that stops fails no request: on connections that rest, that wait in the backlog, or that are slow."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import AsyncIterator

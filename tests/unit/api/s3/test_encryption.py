@@ -1,7 +1,5 @@
 """What clients say of encryption: read as it is meant, or refused by name; a customer's key is never shown."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.api.s3.core.encryption import (

@@ -1,7 +1,5 @@
 """The table from errors to S3."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

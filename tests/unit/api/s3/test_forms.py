@@ -1,7 +1,5 @@
 """Upload forms: taken apart however they arrive, and judged by their policy."""
 
-from __future__ import annotations
-
 import base64
 import hmac
 

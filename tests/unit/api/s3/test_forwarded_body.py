@@ -1,7 +1,5 @@
 """The body of an upload that another region forwards."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 from unittest.mock import AsyncMock

@@ -1,7 +1,5 @@
 """Encryption options and the tags of a new bucket are kept, and a refused request changes nothing."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Lifecycle configurations through the gateway: taken, refused, told again; and what answers say of an expiry."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncIterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The URLs in answers lead where they should."""
 
-from __future__ import annotations
-
 import posixpath
 
 import pytest

@@ -1,7 +1,5 @@
 """MinIO's behavior applies only where it is switched on, and each of its options is applied or refused."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator
 from datetime import datetime

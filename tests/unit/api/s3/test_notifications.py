@@ -1,7 +1,5 @@
 """Notification rules as documents: shown as they were read, or refused with what is wrong."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.api.s3.core.notifications import read_rules, rules_document

@@ -1,7 +1,5 @@
 """Numbers in requests: of any length, judged by their value."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.api.s3.core.parameters import parse_int_parameter, parse_page_limit, parse_part_number

@@ -1,7 +1,5 @@
 """Operations over a socket: statuses, headers and documents, without a client library in between."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 from collections.abc import AsyncIterator

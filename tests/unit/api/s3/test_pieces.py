@@ -1,7 +1,5 @@
 """Payload that waits, however small the segments it came in."""
 
-from __future__ import annotations
-
 import sys
 import tracemalloc
 

@@ -1,7 +1,5 @@
 """Upload forms through the gateway, on the real service."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """x-amz-* parameters of presigned URLs count as headers, and the signature covers all of them."""
 
-from __future__ import annotations
-
 from urllib.parse import quote, urlencode
 
 from botocore.auth import HmacV1QueryAuth, S3SigV4QueryAuth

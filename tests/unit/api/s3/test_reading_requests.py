@@ -1,7 +1,5 @@
 """Heads, names, routes, conditions, ranges, headers, documents: each from text to values or a named refusal."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 

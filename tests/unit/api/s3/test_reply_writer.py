@@ -1,7 +1,5 @@
 """Answers to clients that read slowly, or no more, over real sockets."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import re

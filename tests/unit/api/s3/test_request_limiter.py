@@ -1,7 +1,5 @@
 """Admission over real sockets: slow clients hold no place, and only stalled ones are shed."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 from unittest.mock import Mock, patch
 

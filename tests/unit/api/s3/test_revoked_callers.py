@@ -1,7 +1,5 @@
 """Users and keys that go away while they are connected, and policies that name them."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import AsyncIterator

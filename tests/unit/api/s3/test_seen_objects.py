@@ -1,7 +1,5 @@
 """Deletions that depend on what the object is, and its attributes: through S3, on a real store."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 from collections.abc import AsyncIterator

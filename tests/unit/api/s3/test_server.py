@@ -1,7 +1,5 @@
 """The listener over real sockets: connections, limits, silence, early refusals."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """What requests to S3 and to REST count as."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Presigned URLs of version 2, as boto3 makes them by default."""
 
-from __future__ import annotations
-
 import base64
 import hmac
 from dataclasses import replace

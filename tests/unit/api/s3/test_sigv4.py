@@ -1,7 +1,5 @@
 """Signatures, with botocore's signer as an independent oracle."""
 
-from __future__ import annotations
-
 import datetime as dt
 import hmac
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Requests that say the same are read the same, however a client spells them."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 

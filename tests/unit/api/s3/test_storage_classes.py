@@ -1,7 +1,5 @@
 """Storage classes through the gateway, on the real service: taken everywhere, told everywhere."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncIterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Unknown query parameters are ignored, and no subresource is taken for one."""
 
-from __future__ import annotations
-
 import botocore.session
 import pytest
 

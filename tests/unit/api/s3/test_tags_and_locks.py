@@ -1,7 +1,5 @@
 """Tags and object lock through the gateway, on the real service."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncIterator
 from pathlib import Path

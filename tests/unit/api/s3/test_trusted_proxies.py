@@ -1,7 +1,5 @@
 """Whom policies see behind proxies. The tests of real HAProxy and nginx are skipped where these are not installed."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -1,7 +1,5 @@
 """What a client feeds never holds the event loop: each of the worst requests, while another client is served."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 

@@ -1,7 +1,5 @@
 """Versions through the gateway, on the real service: what AWS answers for each verb."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncIterator
 from pathlib import Path

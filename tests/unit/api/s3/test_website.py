@@ -1,7 +1,5 @@
 """A bucket as a static website."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """PDFs show every script, and strict readers open them when they are signed."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from contextlib import suppress

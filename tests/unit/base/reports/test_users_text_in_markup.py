@@ -1,7 +1,5 @@
 """Users' text stays text in Markdown and in the console's HTML."""
 
-from __future__ import annotations
-
 import html
 
 import pytest

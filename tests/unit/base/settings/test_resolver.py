@@ -1,7 +1,5 @@
 """Kinds of values, the resolver, and how a change is judged."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Content types as declared and as bytes tell them; patterns of strangers."""
 
-from __future__ import annotations
-
 import gzip
 import io
 import sqlite3

@@ -1,7 +1,5 @@
 """Fields and their rules: what they take, what a refusal says, and what people can look up."""
 
-from __future__ import annotations
-
 import pytest
 
 import dwd.api.s3.core.object_headers

@@ -1,7 +1,5 @@
 """JSON of strangers: what json.loads takes too, less what two readers could take differently, and never without end."""
 
-from __future__ import annotations
-
 import json
 import math
 from typing import Any

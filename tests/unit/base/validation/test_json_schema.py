@@ -3,8 +3,6 @@
 With JSON_SCHEMA_SUITE set to a checkout of the standard's own test suite, all of its cases that are offered run too.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from contextlib import suppress

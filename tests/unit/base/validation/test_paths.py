@@ -1,7 +1,5 @@
 """Names that look like paths, in all the ways in which people have written `../` (OWASP A01, path traversal)."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.base.validation.paths import is_plain_path, stays_below_root

@@ -1,7 +1,5 @@
 """Reads from the page cache: they need no thread, are never stale or wrong, and leave failures to the ordinary way."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable
 from pathlib import Path
 from typing import Any

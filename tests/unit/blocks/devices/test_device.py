@@ -1,7 +1,5 @@
 """Volumes and devices across stops of every kind."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from pathlib import Path

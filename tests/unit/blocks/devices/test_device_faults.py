@@ -1,7 +1,5 @@
 """A device whose disk fails, fills, is remounted or taken away: what it still does, and that it loses nothing."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """The index keeps its own counts right."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from random import Random  # noqa: TID251 - seeded

@@ -1,7 +1,5 @@
 """A purge removes the deleted bytes of a bucket from the files of a device, however much lives beside them."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import dataclass
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Scrubbing: what rots is found and handed on, a pass goes on where it was, and goes as fast as it must."""
 
-from __future__ import annotations
-
 import os
 import sqlite3
 from collections.abc import Sequence

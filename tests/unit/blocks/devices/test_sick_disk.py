@@ -1,7 +1,5 @@
 """Healthy disks give their space back and are scrubbed while another disk hangs or fails."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from unittest.mock import patch

@@ -1,7 +1,5 @@
 """Space deleted is space usable: devices that are filled, emptied and filled again, whatever their size."""
 
-from __future__ import annotations
-
 import os
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """When a device is full, and since when."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.base.errors import NoSpace

@@ -1,7 +1,5 @@
 """Volumes that were damaged or cut short anywhere: what is lost is what lay there, and nothing wrong is read."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path

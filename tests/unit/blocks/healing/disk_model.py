@@ -1,7 +1,5 @@
 """Runs repair and clients on modelled hard disks in virtual time, with the real pacers."""
 
-from __future__ import annotations
-
 import asyncio
 import random  # noqa: TID251 - seeded
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Blocks of objects that moved to another storage class are stored anew, on real state machines and devices."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """What repair and collection leave behind, recounted from the devices."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What lies on devices is counted from the rows of all shards, as if every row had been looked at."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import combinations
 from pathlib import Path

@@ -1,7 +1,5 @@
 """How many blocks are short of fragments, and how many are one loss from unreadable."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """How many blocks are short of fragments, and how many one more loss would take."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from unittest.mock import Mock

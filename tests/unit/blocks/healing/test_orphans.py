@@ -1,7 +1,5 @@
 """The orphan sweep across restarts and clock jumps, and beside degraded blocks."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from pathlib import Path

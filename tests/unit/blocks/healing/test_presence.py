@@ -1,7 +1,5 @@
 """Devices that come back with less than they left with: named in the rows without anybody reading the blocks."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from dwd.base.blocks import StoredBlock

@@ -1,7 +1,5 @@
 """A bucket is stored anew by its job, on real state machines and devices: whatever dies, reads, writes and deletes."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Awaitable, Callable

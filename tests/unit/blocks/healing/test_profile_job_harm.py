@@ -1,7 +1,5 @@
 """Whatever happens to the node that stores a bucket anew: it ends once, everything is readable, in the new profile."""
 
-from __future__ import annotations
-
 from functools import lru_cache
 
 import pytest

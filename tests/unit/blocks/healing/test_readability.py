@@ -1,7 +1,5 @@
 """Which blocks of a remote tier count as unavailable when the tier fails requests."""
 
-from __future__ import annotations
-
 from collections import Counter
 from unittest.mock import AsyncMock, Mock
 

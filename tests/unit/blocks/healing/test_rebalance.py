@@ -1,7 +1,5 @@
 """Blocks follow the newest layout: copied, read back, then removed from where they were; readers never notice."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Falling back when devices are away, making good when they return, and storing anew under everybody's hands."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The record of repairs: what is kept, found, and forgotten."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

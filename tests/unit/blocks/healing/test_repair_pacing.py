@@ -1,7 +1,5 @@
 """Repair gives way to clients only where that helps them. The pacers run on modelled disks in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from itertools import pairwise
 

@@ -1,7 +1,5 @@
 """The node that is to hold a fragment makes it, and the leader copes with whatever that node does."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The gauges of a rebuild."""
 
-from __future__ import annotations
-
 from dwd.blocks.healing import telemetry
 from dwd.blocks.healing.core.needs import Urgency
 from dwd.blocks.healing.counts import Amount, WalkCounts

@@ -1,7 +1,5 @@
 """The job cluster.verify: it counts every fragment, hands on what is bad or missing, and goes on where it was."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

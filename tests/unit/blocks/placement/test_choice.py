@@ -1,7 +1,5 @@
 """Which profile a bucket gets: the documented table, row by row, and what makes a policy impossible."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

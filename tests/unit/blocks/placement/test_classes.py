@@ -1,7 +1,5 @@
 """What storage classes mean: never less than the bucket promises, but for the reduced one."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.base.errors import InvalidArgument

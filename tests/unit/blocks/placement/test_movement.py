@@ -1,7 +1,5 @@
 """What a change of layout moves and risks, against brute force on small clusters."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import combinations, product
 

@@ -1,7 +1,5 @@
 """What a layout would be made of if things were otherwise, and what speaks against a change."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.base.errors import AlreadyExists, InvalidArgument, NotFound

@@ -2,8 +2,6 @@
 layout, one a second; its devices read what they hold in a few seconds when a scrub is ordered.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace

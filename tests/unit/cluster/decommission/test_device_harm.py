@@ -1,7 +1,5 @@
 """Whatever happens to the node that runs a job of devices or of scrubbing: it ends once, and what it promised is so."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

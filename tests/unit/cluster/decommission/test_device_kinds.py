@@ -1,7 +1,5 @@
 """What jobs of devices and of scrubbing refuse, what they wait for, what becomes of them when operators think again."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """Whatever happens to the node that runs a job of nodes: the job ends once, and what it promised is so."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.base.ids import CONTROL_GROUP, NodeId

@@ -1,7 +1,5 @@
 """What jobs of nodes refuse, what they say is in their way, what becomes of them when operators think again."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """What the jobs of nodes do when somebody else acts at the same time."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A node job applies each of its arguments, or refuses it."""
 
-from __future__ import annotations
-
 from unittest.mock import MagicMock
 
 import pytest

@@ -1,7 +1,5 @@
 """A cluster in memory whose votes and data move a little each time somebody looks."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """What a node tells the history by itself: its start, elections and repairs; and how seldom it does."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
 from typing import Any

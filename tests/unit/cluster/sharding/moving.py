@@ -1,7 +1,5 @@
 """Shards whose leaders change their members by the real rules, beside the jobs of a `JobCluster`."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 

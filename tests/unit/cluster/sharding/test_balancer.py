@@ -1,7 +1,5 @@
 """When shards are split and merged, and what holds that back."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

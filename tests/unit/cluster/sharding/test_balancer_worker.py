@@ -1,7 +1,5 @@
 """From requests to a job, on a real node of metadata: the gauges, the worker and its books."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path

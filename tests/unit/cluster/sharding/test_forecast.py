@@ -1,7 +1,5 @@
 """What the forecaster learns, and what it says of its own errors."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

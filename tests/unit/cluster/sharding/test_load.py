@@ -1,7 +1,5 @@
 """From what replicas count to the load of a shard and its keys."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import pytest

@@ -1,7 +1,5 @@
 """The job shard.move: what it refuses, and how it ends whatever happens to its runner or its target."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from typing import Any

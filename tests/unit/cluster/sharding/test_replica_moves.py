@@ -1,7 +1,5 @@
 """Which replica moves to which node."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
 

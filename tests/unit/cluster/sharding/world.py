@@ -1,7 +1,5 @@
 """A cluster of facts for `ShardBalancer`, window by window. What is decided is carried out at once."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from typing import Any

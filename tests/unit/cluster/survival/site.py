@@ -1,7 +1,5 @@
 """A cluster in memory with zones and racks: real control, real layouts, and groups whose leaders can be handed over."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """When autopilot removes a dead node, and how maintenance begins and ends."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 from typing import Any

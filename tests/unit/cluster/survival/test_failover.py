@@ -1,7 +1,5 @@
 """Failover of a leader, a node and a zone: what is done, what is refused, and what happens to its runner."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import Counter

@@ -1,7 +1,5 @@
 """What one more loss costs, and whether goals are kept."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import combinations
 

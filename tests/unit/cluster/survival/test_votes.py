@@ -1,7 +1,5 @@
 """The voter of two nodes may be shut down if its mirror can take its votes, and a refusal says why it cannot."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

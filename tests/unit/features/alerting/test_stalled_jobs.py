@@ -1,7 +1,5 @@
 """Jobs that wait by design count as stalled while they fail."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

@@ -1,7 +1,5 @@
 """The guard and its alerts, on a real control group with a clock that the tests advance."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack

@@ -1,7 +1,5 @@
 """Which calls, jobs and changes count as destructive, and who may approve them."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

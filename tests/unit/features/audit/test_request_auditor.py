@@ -1,7 +1,5 @@
 """Floods of refusals, uses of keys, and plug-ins that fail."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

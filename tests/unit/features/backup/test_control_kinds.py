@@ -1,7 +1,5 @@
 """Every table of control and every kind of record is either backed up, or left out for a reason."""
 
-from __future__ import annotations
-
 import ast
 import importlib
 import inspect

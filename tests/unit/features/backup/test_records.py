@@ -1,7 +1,5 @@
 """Records in control, and the schedules that are kept in them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Every check of the doctor fires on its fault, alone, and stays quiet on what only looks like it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

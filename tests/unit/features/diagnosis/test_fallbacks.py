@@ -1,7 +1,5 @@
 """A node reports each fast path that is off, and only those."""
 
-from __future__ import annotations
-
 import errno
 import socket
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What a node finds out about its machine, and that looking at a disk costs a bounded amount."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

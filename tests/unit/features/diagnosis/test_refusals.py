@@ -1,7 +1,5 @@
 """The refusal log is bounded, and its remedies are safe to paste."""
 
-from __future__ import annotations
-
 import shlex
 from dataclasses import replace
 

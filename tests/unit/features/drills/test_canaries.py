@@ -1,7 +1,5 @@
 """Canaries, their notes, and what a ring tells."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

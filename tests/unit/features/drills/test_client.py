@@ -1,7 +1,5 @@
 """The client of a drill and its balancer, in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Undoing a failover whose drill is gone."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext, suppress
 from pathlib import Path
 

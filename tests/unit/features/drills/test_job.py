@@ -1,7 +1,5 @@
 """The frame of a drill: verdicts, safety, and a runner that dies."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from typing import Any

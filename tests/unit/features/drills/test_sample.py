@@ -1,7 +1,5 @@
 """A drill restores a sample into a second cluster, says so everywhere, and fails on damage in the sample."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import asdict
 from types import SimpleNamespace

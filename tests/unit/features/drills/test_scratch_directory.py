@@ -1,7 +1,5 @@
 """Nothing in a scratch directory outlives its owner."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """Failed sign-ins: who is locked out, where, for how long, and who never is."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.features.intrusion.core.activity import ADDRESSES_MAX, KEYS_MAX

@@ -1,7 +1,5 @@
 """What valid keys do: attacks are found, and honest heavy clients are left alone."""
 
-from __future__ import annotations
-
 import gzip
 import json
 import random  # noqa: TID251 - seeded contents

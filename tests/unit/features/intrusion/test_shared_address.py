@@ -1,7 +1,5 @@
 """Misconfigured clients do not keep out others at their address, and guessing stays slow."""
 
-from __future__ import annotations
-
 from itertools import count
 
 import pytest

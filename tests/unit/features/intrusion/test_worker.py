@@ -1,7 +1,5 @@
 """Several monitors over the real metadata of one node. Tests run each worker by hand."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from functools import partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Domain controllers date each change by when they heard of it."""
 
-from __future__ import annotations
-
 from unittest.mock import AsyncMock, Mock
 from uuid import UUID
 

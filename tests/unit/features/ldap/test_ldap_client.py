@@ -1,7 +1,5 @@
 """The LDAP client against a real slapd."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """Settings, account states and the limit on guessing, which need no server."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock

@@ -1,7 +1,5 @@
 """Mappings, and what is said when they cannot be checked, against a real slapd."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack, closing
 from dataclasses import replace
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """An edit of the directory or of single sign-on never takes back a change that its author has not seen."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """What queries say about what one node recorded."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

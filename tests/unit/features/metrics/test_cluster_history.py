@@ -1,7 +1,5 @@
 """The histories of several nodes, asked as one."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path

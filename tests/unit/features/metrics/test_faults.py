@@ -1,7 +1,5 @@
 """Restarts, clocks that jump, and disks that are full, hung or damaged."""
 
-from __future__ import annotations
-
 import apsw
 import pytest
 

@@ -1,7 +1,5 @@
 """A gauge that one node stops reporting and another takes up."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.base.work import run_to_completion

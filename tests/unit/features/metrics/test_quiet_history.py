@@ -1,7 +1,5 @@
 """The history skips work and writes while nothing changes, and gives the same answers."""
 
-from __future__ import annotations
-
 import random  # noqa: TID251 - seeded
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """What is kept for how long, and in how much room."""
 
-from __future__ import annotations
-
 import hashlib
 from array import array
 from contextlib import suppress

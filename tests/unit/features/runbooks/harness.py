@@ -1,7 +1,5 @@
 """A node in one process with the real servicers, some operators, and a job runner of one slot that tests can kill."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import AsyncIterator, Callable, Mapping

@@ -1,7 +1,5 @@
 """People, data and faults that try to get more out of a run than it should give."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """What lint finds and where, and the bounds of expressions."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """A refusal that names an option also says how to give it to the runbook."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Runs through the Runbooks service, on real metadata and jobs."""
 
-from __future__ import annotations
-
 import asyncio
 import hmac
 import json

@@ -1,7 +1,5 @@
 """Scheduled dry runs of stored runbooks, on real metadata."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """A node for each test."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """One node with a real control, whose SLO workers a test runs by hand."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from datetime import datetime

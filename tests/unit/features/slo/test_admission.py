@@ -1,7 +1,5 @@
 """What follows from a budget: gauges, work that waits, and drills that stop."""
 
-from __future__ import annotations
-
 from dwd.base.slo.objectives import Indicator
 from dwd.features.drills.core.report import Figure
 from dwd.features.slo.admission import Admission

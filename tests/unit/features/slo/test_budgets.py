@@ -1,7 +1,5 @@
 """Budgets, burn rates, periods and episodes as arithmetic."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """From a node's meter to control: exact over crashes, outages and clocks that jump, and quiet while nothing happens."""
 
-from __future__ import annotations
-
 import shutil
 
 import pytest

@@ -1,7 +1,5 @@
 """Downtime consumes the budgets of availability, on one node with a real control group."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

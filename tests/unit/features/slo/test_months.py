@@ -1,7 +1,5 @@
 """Monthly reports: where a month ends, when its report is stored and sent, and what it shows."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Objectives: how they are read, applied and counted."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

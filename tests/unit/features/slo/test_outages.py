@@ -1,7 +1,5 @@
 """The log of outages holds the time in which no node served, whatever the nodes and their clocks do."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """When a second is bad for exposure, and when for replication lag."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any

@@ -1,7 +1,5 @@
 """A node's history survives its restart, and claims only time in which a client could have been served."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """A node reports what its last SQL worker lacked."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

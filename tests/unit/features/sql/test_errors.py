@@ -1,7 +1,5 @@
 """Every error has a SQLSTATE."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.base.errors import KINDS, InvalidArgument, NoSpace, NotLeader, PermissionDenied

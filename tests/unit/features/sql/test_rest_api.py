@@ -1,7 +1,5 @@
 """POST /api/v1/sql over a real socket, on a scripted engine."""
 
-from __future__ import annotations
-
 import asyncio
 import datetime as dt
 import json

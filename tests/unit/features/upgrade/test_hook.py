@@ -1,7 +1,5 @@
 """The hook is a real program."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 from typing import Any

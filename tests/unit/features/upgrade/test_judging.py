@@ -1,7 +1,5 @@
 """The decisions of an upgrade that need no cluster: its arguments, its waves, its canary and its SLOs."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """A runner that has lost its lease switches no node behind the back of the next one."""
 
-from __future__ import annotations
-
 import asyncio
 from contextvars import Context
 from typing import Any

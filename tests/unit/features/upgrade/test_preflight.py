@@ -1,7 +1,5 @@
 """The pre-flight checks: what blocks an upgrade, what the blocker says, and what may be waived."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace

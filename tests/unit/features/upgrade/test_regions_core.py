@@ -1,7 +1,5 @@
 """The decisions of an upgrade of regions: who may steer, and when a weight rises."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

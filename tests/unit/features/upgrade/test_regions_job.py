@@ -1,7 +1,5 @@
 """Upgrades of regions in a federation of one process, with real runners. Only the rolling of nodes is played."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager

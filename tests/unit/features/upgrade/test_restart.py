@@ -1,7 +1,5 @@
 """Restarts nodes in turn, on a site in virtual time. Each restart also ends the job's runner on that node."""
 
-from __future__ import annotations
-
 import asyncio
 
 from dwd.base.releases import THIS_SERIES

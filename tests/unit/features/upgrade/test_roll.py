@@ -1,7 +1,5 @@
 """Upgrades and rollbacks from start to end, on a site in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

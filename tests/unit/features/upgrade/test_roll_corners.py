@@ -1,7 +1,5 @@
 """Upgrades that meet another verb, a changing cluster or a broken one. Each must be safe, and leave a way on."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from typing import Any

@@ -3,8 +3,6 @@
 The harm strikes at a proposal of the job, and each stage of each node is one.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass

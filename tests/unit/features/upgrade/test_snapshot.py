@@ -1,7 +1,5 @@
 """What the daemons tell becomes what an upgrade waits for."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from unittest.mock import Mock
 

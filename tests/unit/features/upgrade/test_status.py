@@ -1,7 +1,5 @@
 """What somebody is told who finds an upgrade that another has left."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any

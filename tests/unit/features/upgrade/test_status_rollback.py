@@ -1,7 +1,5 @@
 """The status calls a rollback open only if `dwctl upgrade rollback` would start one."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 from unittest.mock import AsyncMock, MagicMock

@@ -1,7 +1,5 @@
 """A node's scan of itself, on a manual clock."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from typing import Any

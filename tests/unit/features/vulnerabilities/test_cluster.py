@@ -1,7 +1,5 @@
 """What a node tells of all nodes."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """The offline database: whatever is wrong with it, a scan is in doubt."""
 
-from __future__ import annotations
-
 import io
 import json
 import zipfile

@@ -1,7 +1,5 @@
 """From records of OSV and NVD to a verdict."""
 
-from __future__ import annotations
-
 from datetime import date, timedelta
 from typing import Any
 

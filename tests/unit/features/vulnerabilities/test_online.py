@@ -1,7 +1,5 @@
 """The online sources, played by servers and programs that misbehave. The campaign runs the real pip-audit and pip."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import json

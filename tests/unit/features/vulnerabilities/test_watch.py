@@ -1,7 +1,5 @@
 """When a node scans itself, and what it then says."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """CVEs that NVD has not analysed, and other things that a scan cannot compare."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

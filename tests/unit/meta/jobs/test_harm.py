@@ -1,7 +1,5 @@
 """Whatever happens to the node that runs a job: it ends once, and no late runner changes anything."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.meta.core.control.job_rows import JobRow

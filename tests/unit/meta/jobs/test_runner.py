@@ -1,7 +1,5 @@
 """The runner: steps in order, retries with the reason as blocker, failures, wishes, giving back, stalls."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine, Mapping
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """A node goes round while it is lost or not announced, and only checks contradictions while there is a leader."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Which address of a node counts: what control says, what the node itself said since, never what others say."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.base.ids import NodeId

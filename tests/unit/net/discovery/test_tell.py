@@ -1,7 +1,5 @@
 """The method between nodes, over real TLS: who speaks and who answers is proven by certificates."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Connections that arrive faster than a listener accepts them."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from contextlib import ExitStack

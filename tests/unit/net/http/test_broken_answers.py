@@ -1,7 +1,5 @@
 """An answer whose body breaks after a good head is a failure of the exchange."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from contextlib import closing

@@ -1,7 +1,5 @@
 """The order of the cipher suites of TLS 1.3."""
 
-from __future__ import annotations
-
 import ssl
 
 import pytest

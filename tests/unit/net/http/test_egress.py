@@ -1,7 +1,5 @@
 """The guard of outgoing connections."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from ipaddress import ip_network

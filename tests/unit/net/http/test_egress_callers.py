@@ -1,7 +1,5 @@
 """Each feature reaches a server that only a real proxy can find, and that has a private CA."""
 
-from __future__ import annotations
-
 import socket
 from dataclasses import replace
 from types import SimpleNamespace

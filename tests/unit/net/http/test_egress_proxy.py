@@ -1,7 +1,5 @@
 """Outgoing requests follow `[egress]`."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

@@ -1,7 +1,5 @@
 """A load balancer's health checks may begin with a PROXY header."""
 
-from __future__ import annotations
-
 import asyncio
 from ipaddress import ip_network
 

@@ -1,7 +1,5 @@
 """What a connection keeps of its requests, over real sockets."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 from collections.abc import AsyncIterator

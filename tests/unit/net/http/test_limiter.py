@@ -1,7 +1,5 @@
 """Who is let in, who is cut and who is turned away, by the numbers alone."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.net.http.limiter import (

@@ -1,7 +1,5 @@
 """Beyond the connection limit, a TLS listener answers every client with 503, a bounded number at a time."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """The certificate that clients of a listener get during and after a renewal."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from datetime import UTC, datetime

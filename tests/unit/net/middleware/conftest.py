@@ -1,7 +1,5 @@
 """A seam that tells a trail in memory."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.base.errors import PermissionDenied

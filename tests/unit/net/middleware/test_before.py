@@ -1,7 +1,5 @@
 """What the records of concurrent changes say was there before."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable
 from pathlib import Path

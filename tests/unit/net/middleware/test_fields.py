@@ -1,7 +1,5 @@
 """No secret and no content of any message of the admin API reaches the trail."""
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Any

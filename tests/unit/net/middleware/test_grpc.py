@@ -1,7 +1,5 @@
 """What the trail hears of calls that gRPC refuses."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import grpc

@@ -1,7 +1,5 @@
 """What the doors of the admin listener have checked, and what they tell the trail."""
 
-from __future__ import annotations
-
 from dwd.meta.core.control.rows import TokenRole
 from dwd.net.keys.api_tokens import parse_token_id
 from tests.support.fakes.rest import rest

@@ -1,7 +1,5 @@
 """What the S3 door has checked, and what it tells the trail."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

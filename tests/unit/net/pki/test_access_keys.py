@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import re
 
 from dwd.net.keys.access_keys import new_access_key

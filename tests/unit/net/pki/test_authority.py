@@ -1,7 +1,5 @@
 """What the authority signs, and what it refuses to."""
 
-from __future__ import annotations
-
 import ipaddress
 
 import pytest

@@ -1,7 +1,5 @@
 """Keys below the cluster's: bound to their owner, in a stable form, never shown."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The identity directory: what is written, and every way in which it can be unusable."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from pathlib import Path

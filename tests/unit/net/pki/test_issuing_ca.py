@@ -1,7 +1,5 @@
 """A CA file may hold an issuing CA without its root."""
 
-from __future__ import annotations
-
 import ssl
 from contextlib import suppress
 from datetime import UTC, datetime

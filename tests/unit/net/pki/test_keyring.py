@@ -1,7 +1,5 @@
 """The keyring: what opens, what must not, and that nonces and salts never repeat by construction."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

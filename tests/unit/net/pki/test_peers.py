@@ -1,7 +1,5 @@
 """Reading identities from certificates, and their dates."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 import pytest

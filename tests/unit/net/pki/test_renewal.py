@@ -1,7 +1,5 @@
 """When a certificate is due, and how loudly its end is told."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 import pytest

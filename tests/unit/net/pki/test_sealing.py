@@ -1,7 +1,5 @@
 """Boxes for one node."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Join tokens: what they hold, and how a bad one is told apart."""
 
-from __future__ import annotations
-
 import base64
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Bundles of authorities: whom they hold, who signed what."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.base.errors import Corrupt, Unauthenticated

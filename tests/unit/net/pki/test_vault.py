@@ -1,7 +1,5 @@
 """Named keys against a stand-in for Vault that can misbehave. tests/integration/test_vault.py uses the real one."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

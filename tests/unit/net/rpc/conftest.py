@@ -1,7 +1,5 @@
 """Real servers and channels on loopback, with real certificates; clocks are the tests' own."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Bulk lanes: who gets one, what ends one, and that a stream runs over gRPC where there is none."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from contextlib import closing, suppress

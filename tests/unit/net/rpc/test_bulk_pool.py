@@ -1,7 +1,5 @@
 """Which stream a request takes to a node that runs a process for each device."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import AsyncIterator, Callable

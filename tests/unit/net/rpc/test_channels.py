@@ -1,7 +1,5 @@
 """Channels: the right node or none, quick failure, quick return."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import AsyncIterator, Coroutine, Iterator

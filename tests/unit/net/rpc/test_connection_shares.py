@@ -1,7 +1,5 @@
 """Bulk data leaves connections and calls to Raft and operators, on a real server with small limits."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 from collections.abc import AsyncIterator

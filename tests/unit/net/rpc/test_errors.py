@@ -1,7 +1,5 @@
 """The table from errors to gRPC status, and what is left to say when the peer said nothing."""
 
-from __future__ import annotations
-
 import grpc
 import pytest
 

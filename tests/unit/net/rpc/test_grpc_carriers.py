@@ -1,7 +1,5 @@
 """A change of route closes channels whose connections are still being made. Their calls have to end at once."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 

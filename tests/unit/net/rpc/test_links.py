@@ -1,7 +1,5 @@
 """When a stream that owes answers has its node suspected."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 from typing import Any

@@ -1,7 +1,5 @@
 """A host name may mean another machine a moment later: pods and DHCP."""
 
-from __future__ import annotations
-
 import asyncio
 import struct
 from collections.abc import AsyncIterator

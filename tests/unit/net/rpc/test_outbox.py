@@ -1,7 +1,5 @@
 """What waits to be sent to a peer leaves by purpose, and nobody waits for ever."""
 
-from __future__ import annotations
-
 from dwd.net.rpc.exchange.core.outbox import PASSED_OVER_MAX, Outbox
 
 

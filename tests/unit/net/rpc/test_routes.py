@@ -1,7 +1,5 @@
 """Real servers whose links are cut one by one. Each node has its own idea of where the others are."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import AsyncIterator

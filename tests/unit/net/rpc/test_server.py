@@ -1,7 +1,5 @@
 """The server as a peer sees it: admission, errors, limits, and streams that end when they must."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 from typing import Any

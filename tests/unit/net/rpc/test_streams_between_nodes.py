@@ -1,7 +1,5 @@
 """Streams of consensus between nodes over real gRPC: they end with the certificate or the membership they stand on."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Sequence

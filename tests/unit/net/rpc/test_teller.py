@@ -1,7 +1,5 @@
 """Telling a peer: in order, at most once, anew after the stream broke, elsewhere when the peer moved."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

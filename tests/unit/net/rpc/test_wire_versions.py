@@ -1,7 +1,5 @@
 """Nodes speak to each other when their versions overlap, and are refused when they do not."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.base.errors import InvalidArgument, VersionRefused

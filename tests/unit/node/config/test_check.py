@@ -1,7 +1,5 @@
 """What only the machine can tell: each fault is made for real."""
 
-from __future__ import annotations
-
 import os
 import socket
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The default limits on clients follow memory and descriptors."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.api.s3.document_buffers import DOCUMENTS

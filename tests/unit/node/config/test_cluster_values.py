@@ -1,7 +1,5 @@
 """A node combines its own settings with the cluster's, and no change of those locks anybody out unasked."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

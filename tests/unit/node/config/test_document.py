@@ -1,7 +1,5 @@
 """The committed deploy/dwd.toml is what the settings say, and is itself a valid file."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Settings work under the names that they had in any earlier release."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -3,8 +3,6 @@
 tests/integration/test_bulk_lanes.py compares the counts and the memory of a socket with real daemons.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from pathlib import Path

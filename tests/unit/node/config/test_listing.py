@@ -1,7 +1,5 @@
 """What `dwctl config show` tells of a daemon's settings."""
 
-from __future__ import annotations
-
 from dwd.node.config.listing import HIDDEN, list_effective_settings
 from dwd.node.config.load import is_secret, load, sections_of
 from dwd.node.config.settings import Settings

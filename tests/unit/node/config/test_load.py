@@ -1,7 +1,5 @@
 """Reading settings: file, environment, and faults that are found all at once."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from types import SimpleNamespace
 

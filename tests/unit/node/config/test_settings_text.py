@@ -1,7 +1,5 @@
 """Names change in a settings file, however it is written, and nothing else does."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.base.errors import Conflict, InvalidArgument

@@ -1,7 +1,5 @@
 """Images are of one commit, bounded, and gone afterwards."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import shutil

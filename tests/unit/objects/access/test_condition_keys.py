@@ -1,7 +1,5 @@
 """Every condition key can decide a request, and callers match each form of their names."""
 
-from __future__ import annotations
-
 import json
 from ipaddress import ip_network
 from types import SimpleNamespace

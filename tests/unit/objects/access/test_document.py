@@ -2,8 +2,6 @@
 whoever is judged by it.
 """
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Who may read everything below a prefix."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.objects.access.actions import Action

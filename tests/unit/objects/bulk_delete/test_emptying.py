@@ -1,7 +1,5 @@
 """Emptying on the real object service: what goes, what stays, and what readers see meanwhile."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 

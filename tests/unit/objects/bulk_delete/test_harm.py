@@ -1,7 +1,5 @@
 """Whatever happens to the node that empties a bucket over two shards: all old goes, and nothing new."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, cast
 

@@ -1,7 +1,5 @@
 """Emptying while earlier writes of another region are under way. These regions run in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import ExitStack

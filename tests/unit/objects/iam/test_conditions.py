@@ -1,7 +1,5 @@
 """Conditions on sessions, uploads and new buckets, as boto3 meets them."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A Deny holds for websites, presigned links, REST and SQL as it does for S3."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncIterator

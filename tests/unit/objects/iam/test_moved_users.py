@@ -1,7 +1,5 @@
 """A user gains no right by creating a bucket. If it came from MinIO, it is not even recorded as the owner."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.support.fakes.iam import DENIED, OK, iam_world, policy

@@ -1,7 +1,5 @@
 """A user or role inherits nothing from an earlier one of its name, and a policy that is accepted has an effect."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """AssumeRole ignores a role that does not exist only for users who came from MinIO."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.support.fakes.iam import DENIED, OK, iam_world

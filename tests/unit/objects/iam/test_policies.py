@@ -1,7 +1,5 @@
 """The policies of users, groups and keys, as boto3 meets them."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator
 from contextlib import nullcontext

@@ -1,7 +1,5 @@
 """In a store that stands in for MinIO, policies mean what they mean there. Other stores keep their meanings."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

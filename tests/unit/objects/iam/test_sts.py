@@ -1,7 +1,5 @@
 """Sessions from access keys and from OIDC tokens, as boto3 gets and uses them."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import json

@@ -1,7 +1,5 @@
 """Blocks that a backup's hold shared during a move follow their object once the hold has let go."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from dataclasses import replace
 from pathlib import Path

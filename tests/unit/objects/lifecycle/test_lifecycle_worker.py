@@ -1,7 +1,5 @@
 """Rules carried out on the real service: day after day, page after page, whoever dies on the way."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import suppress
 from functools import partial

@@ -1,7 +1,5 @@
 """What operators are told of lifecycle rules: the service on a real node, without anything being done."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any

@@ -1,7 +1,5 @@
 """Blocks that an undo shares between versions take the warmest storage class of those versions."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from types import SimpleNamespace
 from unittest.mock import Mock

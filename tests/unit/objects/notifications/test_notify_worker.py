@@ -1,7 +1,5 @@
 """Webhooks do not hold each other up, and get from the change feed what release 1.1 left undelivered."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Every event waits in its shard's outbox until its webhook has taken it, within the bound."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The events of replicated and strong buckets, as one region's shard records them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Messages to a real server: taken, signed, or refused."""
 
-from __future__ import annotations
-
 import asyncio
 import hmac
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """The client copes with what real clouds answer by default."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.base.errors import DwError

@@ -1,7 +1,5 @@
 """Each phase of a call ends in time, and an answer may come in any pieces. The server's faults are made up."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import asynccontextmanager, suppress

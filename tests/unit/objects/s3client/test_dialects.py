@@ -1,7 +1,5 @@
 """The client works with the ways in which real servers differ. Each test cites the source of its answers."""
 
-from __future__ import annotations
-
 from unittest.mock import AsyncMock
 
 import pytest

@@ -1,7 +1,5 @@
 """Where requests go, and that the gateway believes their signatures however strange the key."""
 
-from __future__ import annotations
-
 import ssl
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Temporary credentials renew themselves, and are fetched only where the operator asks. All servers are on loopback."""
 
-from __future__ import annotations
-
 import json
 import os
 from datetime import UTC, datetime, timedelta

@@ -9,8 +9,6 @@ Source: the AWS S3 API Reference. Answers that are not listed here are made-up f
 * ListObjectsV2: IsTruncated and the continuation token.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.base.errors import Busy, Conflict, Corrupt, DwError, PermissionDenied, Unauthenticated, Unavailable

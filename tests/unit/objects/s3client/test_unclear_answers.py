@@ -4,8 +4,6 @@ Source: AWS S3 API Reference, HeadObject (a 404 names no reason) and ListObjects
 The other answers are made-up faults of servers and proxies.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Standard headers keep their meaning when their text is not ASCII."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.objects.s3protocol.ascii_headers import encode_ascii_header

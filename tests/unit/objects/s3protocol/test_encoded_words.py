@@ -1,7 +1,5 @@
 """Header values that are not ASCII, as encoded words."""
 
-from __future__ import annotations
-
 from email.header import decode_header, make_header
 
 import pytest

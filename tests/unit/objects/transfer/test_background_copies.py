@@ -1,7 +1,5 @@
 """Changes go on beside a mirror's large objects, and neither its cursor nor its lag passes an unfinished one."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from contextlib import asynccontextmanager, suppress

@@ -1,7 +1,5 @@
 """A mirror tells its copies from new contents of the same size and metadata, also if the ETag is no MD5."""
 
-from __future__ import annotations
-
 import asyncio
 import zlib
 from dataclasses import replace

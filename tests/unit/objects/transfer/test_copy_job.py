@@ -1,7 +1,5 @@
 """Copies between two places of one cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import cast
 from weakref import WeakKeyDictionary

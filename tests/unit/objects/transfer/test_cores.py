@@ -1,7 +1,5 @@
 """What is decided before a byte is moved."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 import pytest

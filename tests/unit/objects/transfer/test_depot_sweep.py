@@ -1,7 +1,5 @@
 """What lies in depots and belongs to nothing is deleted there; what a row names never is."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any

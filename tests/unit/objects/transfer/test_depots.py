@@ -1,7 +1,5 @@
 """Objects whose storage class is kept on a remote: moved, read through, deleted there, and never lost."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import AsyncIterator

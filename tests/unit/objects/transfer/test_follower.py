@@ -1,7 +1,5 @@
 """An outward mirror follows the change feed, sends nothing while idle, and never understates its lag."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 from unittest.mock import AsyncMock

@@ -1,7 +1,5 @@
 """A mirror keeps the tags and headers that others edit on its copies, and deletes only what it has just looked at."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from unittest.mock import AsyncMock
 

@@ -1,7 +1,5 @@
 """A mirror holds a key back instead of destroying what others wrote to its target, and only then."""
 
-from __future__ import annotations
-
 from unittest.mock import AsyncMock
 
 import pytest

@@ -1,7 +1,5 @@
 """Whatever happens to the node that runs an import: every object arrives, and a late runner replaces nothing."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from weakref import WeakKeyDictionary
 

@@ -1,7 +1,5 @@
 """The patterns with which MinIO is asked for the objects that it hides."""
 
-from __future__ import annotations
-
 from pathlib import PurePosixPath
 
 from dwd.objects.transfer.hidden_keys import plan_patterns

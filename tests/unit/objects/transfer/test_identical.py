@@ -1,7 +1,5 @@
 """A copy has the tags and encryption of its source, and an import that leaves out versions does not succeed."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from dataclasses import replace
 from unittest.mock import AsyncMock

@@ -1,7 +1,5 @@
 """bucket.import: everything arrives as it was, is proven, and nothing else is touched."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any

@@ -1,7 +1,5 @@
 """A mirror holds mass deletions back, keeps what other transfers wrote, and reports what it may have missed."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from unittest.mock import AsyncMock
 

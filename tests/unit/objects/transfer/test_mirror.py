@@ -1,7 +1,5 @@
 """bucket.mirror: one bucket follows another, and says how far behind it is."""
 
-from __future__ import annotations
-
 import asyncio
 import random  # noqa: TID251 - seeded, in a test
 from collections.abc import Awaitable, Callable

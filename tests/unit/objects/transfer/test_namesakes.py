@@ -1,7 +1,5 @@
 """A transfer stays with its local bucket, and does not go on with another one that gets the same name."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from unittest.mock import AsyncMock, Mock
 

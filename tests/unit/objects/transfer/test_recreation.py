@@ -1,7 +1,5 @@
 """A mirror notices that its remote bucket was deleted and made again."""
 
-from __future__ import annotations
-
 from unittest.mock import AsyncMock
 
 import pytest

@@ -1,7 +1,5 @@
 """A running mirror keeps away from the data of others, also if the overlap was never refused."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from contextlib import nullcontext, suppress

@@ -1,7 +1,5 @@
 """A remote tier in a cloud's bucket: old versions, and occasional server errors."""
 
-from __future__ import annotations
-
 import random  # noqa: TID251 - seeded, in a test
 
 import pytest

@@ -1,7 +1,5 @@
 """Imports, copies and mirrors go on past objects that cannot be read, and list all of them."""
 
-from __future__ import annotations
-
 from unittest.mock import AsyncMock
 
 import pytest

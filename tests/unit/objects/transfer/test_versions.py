@@ -1,7 +1,5 @@
 """Importing versions over HTTP, from one bucket of a real node into another."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Whose clock is wrong."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

@@ -1,7 +1,5 @@
 """Whom a leader takes for alive."""
 
-from __future__ import annotations
-
 from dwd.raft.core.messages import Heartbeat
 from tests.support.raft.single import OPTIONS, Single, alive, members
 

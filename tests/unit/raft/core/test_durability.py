@@ -1,7 +1,5 @@
 """What counts before it is durable: nothing. Stamps, bounds, and restarts."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Several members at once: what goes into the log, and who decides meanwhile (thesis 4.3)."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 import pytest

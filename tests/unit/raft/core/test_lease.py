@@ -1,7 +1,5 @@
 """Reads within a lease (thesis 6.4.1): when one holds, and what ends it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

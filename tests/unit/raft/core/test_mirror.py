@@ -1,7 +1,5 @@
 """A sole voter waits for a learner that keeps up, and never for long."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.base.ids import ReplicaId

@@ -2,8 +2,6 @@
 Algorithm", USENIX ATC 2014 (extended version). "thesis" is Ongaro's of 2014.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.base.errors import InvariantViolation

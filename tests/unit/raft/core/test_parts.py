@@ -1,7 +1,5 @@
 """The parts without a protocol: counting, the log view, the configuration's bytes, options."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import pairwise
 

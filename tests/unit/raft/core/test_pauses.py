@@ -1,7 +1,5 @@
 """A process that stood still: what its leaders and its followers may make of the time that passed."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.base.ids import GroupId, LogIndex, NodeId, ReplicaId, Term

@@ -1,7 +1,5 @@
 """Messages that are not looked at: what they are counted as, and that they change nothing."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -4,8 +4,6 @@ leader ── 4 ── 6 ── 10, 11        leader ── 5 ── 8 ── 14
             └─ 7 ── 12, 13                    └─ 9 ── 16, 17
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Whom a thrifty leader speaks to at once, and when it turns to the others."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

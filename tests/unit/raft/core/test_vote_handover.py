@@ -1,7 +1,5 @@
 """A sole voter swaps roles with its mirror, but only with one that has just answered and has the whole log."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.base.errors import SafetyRefused

@@ -1,7 +1,5 @@
 """RequestVote (figure 2, 5.4.1), pre-vote (thesis 9.6), and what has to be durable before a vote is spoken of."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

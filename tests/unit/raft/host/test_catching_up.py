@@ -1,7 +1,5 @@
 """A returning node catches up with one copy of each database, however long a step takes."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from dataclasses import replace

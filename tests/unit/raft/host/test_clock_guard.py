@@ -1,7 +1,5 @@
 """A node that notices that its clock is wrong: the guard by itself."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """Compaction on demand, and what the log is rid of once the host has started."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The sender's side of snapshots: copies that are shared, sent whole or by pages, and go away."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import AsyncIterator

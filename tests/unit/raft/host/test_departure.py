@@ -1,7 +1,5 @@
 """A node that stops hands what it leads to others first."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What breaks stays where it broke."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from pathlib import Path

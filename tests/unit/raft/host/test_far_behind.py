@@ -1,7 +1,5 @@
 """A follower that was away for long catches up while the others go on being written to."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from pathlib import Path

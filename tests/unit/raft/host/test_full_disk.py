@@ -1,7 +1,5 @@
 """A disk that is full: writes are refused and said so, others take over, and all goes on when there is space again."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Groups that rest: what makes them, what wakes them, and what must not happen while they do."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path

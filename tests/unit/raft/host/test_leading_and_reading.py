@@ -1,7 +1,5 @@
 """Elections, fail-over and linearizable reads."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from pathlib import Path

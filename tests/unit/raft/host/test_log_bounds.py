@@ -1,7 +1,5 @@
 """Soaks in small: a host on a real log, written to for long; what the log takes stays within its budget."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Replicas that come, are promoted, are lost, are replaced and leave."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Work of many groups costs few syncs: what they write at the same time is one write of the log."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The host's parts on their own: the persister's order, rounds of reads, the sender's copies, watchers."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Proposals, from the caller's side."""
 
-from __future__ import annotations
-
 import asyncio
 from contextvars import ContextVar
 from dataclasses import replace

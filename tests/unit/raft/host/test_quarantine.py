@@ -1,7 +1,5 @@
 """A replica whose state is not trusted: votes, neither leads nor serves, and gets the leader's state."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A cluster that has stopped ticking, in virtual time: what it sends, and how soon it reacts."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Messages that are not believed: dropped, counted, and spoken of once a minute."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import structlog

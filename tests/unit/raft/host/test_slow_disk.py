@@ -1,7 +1,5 @@
 """A slow log disk: how it is told from a hiccup, and what its node does."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Compaction, snapshots to those who fell behind, restarts from what was durable."""
 
-from __future__ import annotations
-
 from collections import deque
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Leadership handed on through the host, and several members changed at once."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The receiver's side of snapshots: only pages that differ are moved, and what went wrong is mended the same way."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from contextlib import aclosing

@@ -1,7 +1,5 @@
 """Three hosts over real gRPC with mutual TLS on the loopback, and the conversion of every message."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """A node that holds a witness: a log and a vote, nothing to serve."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Hosts whose nodes have wrong clocks: who leads, and which stamps get into the log."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 

@@ -2,8 +2,6 @@
 of what was written, and who may have lost something acknowledged knows it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A small log with a byte changed, at every byte that was written: never a wrong entry, never silence."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A log that may be an older copy of itself: everything in it stands, and every group's end is in doubt, durably."""
 
-from __future__ import annotations
-
 from dwd.base.ids import LogIndex
 from dwd.raft.log.store import RaftLog
 from dwd.raft.ports import Doubt, LogWrite

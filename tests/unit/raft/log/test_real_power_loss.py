@@ -1,7 +1,5 @@
 """A real process writes the log, says what was acknowledged, is killed, and loses all it had not synced."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import subprocess

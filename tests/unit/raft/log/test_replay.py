@@ -1,7 +1,5 @@
 """What is concluded from a damaged batch: docs/adr/0005-damaged-raft-log-batches.md."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """What the host sees of the log: reads, compaction, removal of segments, the byte budget."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from pathlib import Path

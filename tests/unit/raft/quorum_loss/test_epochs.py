@@ -1,7 +1,5 @@
 """Whom a node listens to after a recovery: kept across restarts, never falling."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

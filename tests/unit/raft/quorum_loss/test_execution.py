@@ -1,7 +1,5 @@
 """One node's part in a recovery that was cut off and is ordered again."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace

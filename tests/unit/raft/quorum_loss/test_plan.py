@@ -1,7 +1,5 @@
 """What can be saved, decided from what survivors say."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from dataclasses import replace

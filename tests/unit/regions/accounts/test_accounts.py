@@ -1,7 +1,5 @@
 """Users, keys and buckets between regions."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 

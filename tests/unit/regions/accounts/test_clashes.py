@@ -1,7 +1,5 @@
 """Regions that do not reach each other make a bucket of the same name."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 from types import SimpleNamespace

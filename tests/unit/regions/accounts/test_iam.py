@@ -1,7 +1,5 @@
 """Policies, limited keys and sessions between regions."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Named keys and their states reach every data region, which keeps its own key material."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """One region decides each conditional write: races, lost regions, failovers and peers of the previous release."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import AsyncIterator, Awaitable

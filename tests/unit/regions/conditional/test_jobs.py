@@ -1,7 +1,5 @@
 """No job overwrites a conditional write that another region has acknowledged, but not yet replicated."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Coroutine
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Regions with conflicts, and an operator who calls the Conflicts service of one."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 from types import SimpleNamespace

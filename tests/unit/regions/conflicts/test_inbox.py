@@ -1,7 +1,5 @@
 """What operators see of conflicts, and what they decide."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

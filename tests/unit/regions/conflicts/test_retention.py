@@ -1,7 +1,5 @@
 """What conflict records keep, for how long, and who pays for it. These regions run in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager

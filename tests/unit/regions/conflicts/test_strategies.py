@@ -1,7 +1,5 @@
 """The strategies, as the workers of all regions carry them out."""
 
-from __future__ import annotations
-
 import base64
 import gzip
 import hmac

@@ -1,7 +1,5 @@
 """Suspicion, verdicts, and the laws of the moves on a charter."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 

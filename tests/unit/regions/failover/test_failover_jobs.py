@@ -1,7 +1,5 @@
 """Failovers in a federation of one process, with the workers that a daemon runs."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncIterator

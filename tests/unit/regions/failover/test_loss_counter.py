@@ -1,7 +1,5 @@
 """The count of a failover's loss, if keys are written again or a shard is split between two of its reads."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 from typing import Any

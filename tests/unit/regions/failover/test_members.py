@@ -1,7 +1,5 @@
 """Regions that join, return with less than they had, and are removed."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import AsyncIterator

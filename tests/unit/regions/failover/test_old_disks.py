@@ -1,7 +1,5 @@
 """A region that catches up on old disks takes nobody's place. These regions run in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 from typing import Any

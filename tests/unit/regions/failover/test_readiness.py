@@ -1,7 +1,5 @@
 """The comparison of regions finds what a survivor would lack, and says how to fix it."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The judgment of a loss of regions says what each bucket does, and its commands make a stopped bucket serve."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
 from random import Random  # noqa: TID251 - the seed fixes every draw

@@ -1,7 +1,5 @@
 """Readiness trials notice what a region cannot read or write, change nothing, and keep to their limits."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import os

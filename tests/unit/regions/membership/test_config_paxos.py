@@ -1,7 +1,5 @@
 """Regions decide their charter."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """A request moves on from a silent endpoint, but not from a slow one. The tests run in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import selectors

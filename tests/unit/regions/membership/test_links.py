@@ -1,7 +1,5 @@
 """Links over real gRPC: who is taken for whom."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import AsyncIterator

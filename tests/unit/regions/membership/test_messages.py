@@ -1,7 +1,5 @@
 """Plans of requests between regions are made when they are first used: none may fail only then."""
 
-from __future__ import annotations
-
 import sys
 from importlib import import_module
 

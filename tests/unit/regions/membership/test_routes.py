@@ -1,7 +1,5 @@
 """Regions learn each other's listeners, and warn of the loss of the last one that another region reaches."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import cycle
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """What a witness that lies cannot bring about, and what an honest one still can."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterator
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A region that is taken out of a bucket drops its copies."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import suppress
 from dataclasses import replace

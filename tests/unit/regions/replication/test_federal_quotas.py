@@ -1,7 +1,5 @@
 """Quotas over all regions."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any

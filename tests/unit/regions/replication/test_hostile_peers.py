@@ -1,7 +1,5 @@
 """What another region says may be late or wrong. That must neither stop this one nor bring deleted things back."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from pathlib import Path

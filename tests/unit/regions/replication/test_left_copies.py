@@ -1,7 +1,5 @@
 """A region that is removed from a bucket keeps its locked copies, and can return with all of them."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from unittest.mock import AsyncMock
 

@@ -1,7 +1,5 @@
 """Consistency levels, a bucket's regions and the RPO guard, through S3 and the admin service."""
 
-from __future__ import annotations
-
 import math
 import os
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Backlogs that are too long to count in one call. Here a call has no time, and a page has three rows."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

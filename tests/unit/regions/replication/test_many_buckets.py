@@ -1,7 +1,5 @@
 """A change of one bucket or user makes the regions read that one only, and no change is missed."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import suppress

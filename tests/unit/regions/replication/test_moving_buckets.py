@@ -1,7 +1,5 @@
 """Buckets whose regions change, also before the last change has ended."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

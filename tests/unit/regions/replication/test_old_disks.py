@@ -1,7 +1,5 @@
 """A region holds an object whose deletion the others have forgotten."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from unittest.mock import AsyncMock

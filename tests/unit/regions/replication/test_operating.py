@@ -1,7 +1,5 @@
 """Schedules, shares of bandwidth, the watch on lag, and trees over several shards."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from pathlib import Path
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """What a witness, a region that holds a bucket no more, or one that is behind must not read or destroy."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """An offer that is still under way when its version's tombstone is collected brings nothing back."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.base.ids import Stamp

@@ -1,7 +1,5 @@
 """Blocks and pages that are in flight together, between two regions in one process."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """A region serves what it lacks from another: where the bucket says so, and while it is being seeded."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

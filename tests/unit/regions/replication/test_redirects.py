@@ -1,7 +1,5 @@
 """A region sends clients on to one that serves them, where the bucket says so."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Objects between regions, through the object API of each and the workers that a daemon runs."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import AsyncIterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """A region is started with outdated disks, and its peer remembers how far it had come."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from pathlib import Path

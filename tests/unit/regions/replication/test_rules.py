@@ -1,7 +1,5 @@
 """Regions that get a part of a bucket, by the rules of its replication configuration."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

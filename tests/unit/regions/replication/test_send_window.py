@@ -1,7 +1,5 @@
 """The window and the pipeline of blocks, over a modelled link in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 from unittest.mock import Mock

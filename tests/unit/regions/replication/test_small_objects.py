@@ -1,7 +1,5 @@
 """A backlog of small objects, which travel many in a request and share blocks where they arrive."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from dataclasses import replace

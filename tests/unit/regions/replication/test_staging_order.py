@@ -1,7 +1,5 @@
 """Blocks that arrive early wait for their turn without flooding the shard with reads."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock

@@ -1,7 +1,5 @@
 """Every region lists the multipart uploads that go on through it."""
 
-from __future__ import annotations
-
 from unittest.mock import patch
 
 from dwd.objects.values import ObjectHeaders

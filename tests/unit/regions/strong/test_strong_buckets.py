@@ -1,7 +1,5 @@
 """Strong buckets of two holders and a witness, through S3 and the admin service."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 

@@ -1,7 +1,5 @@
 """Strong buckets where they meet failover, removal, quotas, other levels, and regions that talk nonsense."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import replace

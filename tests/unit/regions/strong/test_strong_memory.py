@@ -1,7 +1,5 @@
 """Voters that start anew, and cannot know whether their disks are old. `tests/sim/strong` gives them old ones."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A holder of a strong bucket is started with outdated disks."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The rows that voters keep for keys without an object."""
 
-from __future__ import annotations
-
 import asyncio
 from unittest.mock import patch
 

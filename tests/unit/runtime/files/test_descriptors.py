@@ -1,7 +1,5 @@
 """Running out of descriptors: what the error means, and what the reserve is good for."""
 
-from __future__ import annotations
-
 import errno
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What the twins lose, and what recording mode takes back after a process was killed."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

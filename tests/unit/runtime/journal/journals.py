@@ -1,7 +1,5 @@
 """Small journals over twins of the file port."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path

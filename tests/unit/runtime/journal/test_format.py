@@ -1,7 +1,5 @@
 """The bytes on disk. A golden file that changes means data of released daemons that is not read any more."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

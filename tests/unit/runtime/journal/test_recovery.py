@@ -1,7 +1,5 @@
 """Torn, corrupt or merely unfinished: what recovery says of a journal that is not what was written."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -1,7 +1,5 @@
 """Group commit: who shares a sync, who hears of what, and what is left after a failure."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Labels that clients choose: bounded, given to the busiest, and with counters that never fall."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 import pytest

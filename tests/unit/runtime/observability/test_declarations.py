@@ -1,7 +1,5 @@
 """Every metric in the sources is declared once and completely, and is fed with the labels that it declares."""
 
-from __future__ import annotations
-
 import ast
 import re
 import subprocess

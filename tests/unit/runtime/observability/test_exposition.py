@@ -1,7 +1,5 @@
 """What a Prometheus server reads, parsed by Prometheus's own parser."""
 
-from __future__ import annotations
-
 import gzip
 import math
 

@@ -1,7 +1,5 @@
 """The buffers behind `dwctl trace` and `dwctl logs` are bounded, and tell a slow reader what it missed."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 from collections.abc import Iterator

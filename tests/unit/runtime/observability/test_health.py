@@ -1,7 +1,5 @@
 """Which checks count for which probe, and what a failing one says."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.base.errors import InvariantViolation

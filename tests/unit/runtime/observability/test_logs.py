@@ -1,7 +1,5 @@
 """What reaches the log, in which form, and what never does."""
 
-from __future__ import annotations
-
 import ast
 import io
 import json

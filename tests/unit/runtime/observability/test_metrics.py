@@ -1,7 +1,5 @@
 """Recording: sums, buckets, label sets, limits, threads."""
 
-from __future__ import annotations
-
 import sys
 from concurrent.futures import ThreadPoolExecutor
 

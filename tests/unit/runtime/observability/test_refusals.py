@@ -1,7 +1,5 @@
 """Refused input: counted always, and logged without its value."""
 
-from __future__ import annotations
-
 import logging
 
 import pytest

@@ -1,7 +1,5 @@
 """Traces: which are kept, what they hold, and how they reach a collector."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Stores and lists the certificates for the S3 listener."""
 
-from __future__ import annotations
-
 import hashlib
 import ssl
 from collections.abc import Callable

@@ -5,8 +5,6 @@ from the node's replica of that group each time they use it. For such settings, 
 replica. If a component caches a setting, the node reports the cached value instead.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace

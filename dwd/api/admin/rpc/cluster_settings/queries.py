@@ -1,7 +1,5 @@
 """Lists the values and versions of cluster settings, and explains where a value comes from."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

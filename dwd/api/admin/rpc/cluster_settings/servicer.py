@@ -3,8 +3,6 @@
 It converts gRPC messages, and delegates the work to `dwd.api.admin.settings`.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 from functools import partial

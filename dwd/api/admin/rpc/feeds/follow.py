@@ -4,8 +4,6 @@ The nodes keep no state for a reader but a bounded buffer. The reader's cursors 
 it can continue through any node.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator
 

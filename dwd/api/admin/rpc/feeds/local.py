@@ -3,8 +3,6 @@
 Invariant: no secret leaves the node, and neither does the name of an object that a compliance framework protects.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

@@ -1,7 +1,5 @@
 """Describes an admin API call as a `Request`, and executes it inside the middleware chain."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, MutableSequence
 from contextlib import aclosing
 from typing import Any

@@ -6,8 +6,6 @@ Invariants:
 * A job argument is logged only if `AUDITED_ARGUMENTS` or a feature lists it.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

@@ -6,8 +6,6 @@ Invariant: each call passes through the middleware only once. That happens on th
 client. A node to which the call is forwarded skips the middleware.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import secrets

@@ -3,8 +3,6 @@
 Invariant: the key is checked again in each round.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncGenerator, Iterator, Mapping
 from contextlib import aclosing

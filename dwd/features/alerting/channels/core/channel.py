@@ -4,8 +4,6 @@ Hazard: these types are stored in the control Raft group, so existing records mu
 added, and each new field needs a default.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import field
 from enum import Enum

@@ -1,7 +1,5 @@
 """Validates a channel's settings. No error quotes a secret, or an address that might contain one."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from dataclasses import replace

@@ -3,8 +3,6 @@
 Source: RFC 9110, 10.2.3 (Retry-After) and 15 (status codes).
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Mapping

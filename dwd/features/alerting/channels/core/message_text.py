@@ -3,8 +3,6 @@
 Hazard: labels contain names that users chose. This module returns plain text, which the channel must escape.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from types import MappingProxyType
 

@@ -4,8 +4,6 @@ Hazard: queued notifications are stored in the control Raft group, so existing r
 only be added, and each new field needs a default.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import field
 from enum import Enum

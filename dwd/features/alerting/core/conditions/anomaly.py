@@ -10,8 +10,6 @@ Medians make it robust: an incident last week neither shifts the baseline nor wi
 Source: the modified z-score of Iglewicz and Hoaglin, "How to Detect and Handle Outliers" (1993).
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from statistics import median

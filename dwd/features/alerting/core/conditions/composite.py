@@ -1,7 +1,5 @@
 """Combines alert conditions. The first operand supplies an alert's labels, value and explanation."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.base.frozen import frozen

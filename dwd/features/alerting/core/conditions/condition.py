@@ -3,8 +3,6 @@
 Invariant: missing data never counts as healthy. A result that depends on missing data is `UNKNOWN`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import Enum

@@ -3,8 +3,6 @@
 Source: the line is fitted by least squares, as Prometheus's `predict_linear` does, so that both give the same result.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.base.frozen import frozen

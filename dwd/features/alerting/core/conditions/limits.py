@@ -4,8 +4,6 @@ The numbers come from a `Signal`, which is a metric query with its unit. Each co
 in which `{value}` stands for the observed number.
 """
 
-from __future__ import annotations
-
 import operator
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace

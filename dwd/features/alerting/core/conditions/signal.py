@@ -1,7 +1,5 @@
 """Defines a signal: the metric query that a condition evaluates, its unit, and which nodes report it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from enum import Enum
 from typing import assert_never

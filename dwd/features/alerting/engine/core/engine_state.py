@@ -1,7 +1,5 @@
 """Defines the alert engine's whole state as one value, and the mutable copy (`Draft`) in which changes are made."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import field, replace
 

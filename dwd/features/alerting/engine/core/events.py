@@ -1,7 +1,5 @@
 """Records changes of alerts as cluster events."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 from dwd.base import subjects

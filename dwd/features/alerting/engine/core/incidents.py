@@ -13,8 +13,6 @@ Invariants:
   incident at the pager. The exception is an alert storm, in which new alerts join the latest unacknowledged incident.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import replace

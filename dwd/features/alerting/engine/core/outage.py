@@ -4,8 +4,6 @@ The alert cannot be stored or queued without a quorum, so nodes send it directly
 key, so receivers can merge the copies. Once the quorum is back, each node that sent the alert queues its resolution.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.base.frozen import frozen

@@ -11,8 +11,6 @@ Invariants:
 * A superseded notification is never sent. Delivering an incident's resolution cancels its earlier deliveries.
 """
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Collection, Iterable, Sequence

@@ -1,7 +1,5 @@
 """Applies operators' overrides to the built-in rules."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from dataclasses import fields, replace

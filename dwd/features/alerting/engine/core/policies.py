@@ -1,7 +1,5 @@
 """Escalation policies: which channels are told of an alert, and when."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
 

@@ -1,7 +1,5 @@
 """Computes the mean times to acknowledge and resolve alerts. Both count from firing, and ignore clock jumps."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from dwd.features.alerting.engine.core.values import Alert

@@ -1,7 +1,5 @@
 """Runs one evaluation round as one transaction: updates alerts from the rule results, then queues notifications."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from dwd.base.work import Work

@@ -4,8 +4,6 @@ Muting only suppresses notifications. A muted alert still changes state and appe
 nothing mutes it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 

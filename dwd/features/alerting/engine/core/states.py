@@ -8,8 +8,6 @@
 Invariant: missing data changes no state. If a rule cannot be evaluated, its alerts neither fire nor are resolved.
 """
 
-from __future__ import annotations
-
 import json
 import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -7,8 +7,6 @@ Fields that end in `steady_ms` are for timers. Steady time is the wall clock plu
 Hazard: existing records must stay readable. Fields may only be added, and each new field needs a default.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import field

@@ -6,8 +6,6 @@ Invariants:
   queued in their place.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable
 from dataclasses import dataclass, field

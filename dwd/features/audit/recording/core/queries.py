@@ -1,7 +1,5 @@
 """Defines audit log queries and their results."""
 
-from __future__ import annotations
-
 from dwd.base.formats.audit.events import AuditEvent
 from dwd.base.formats.audit.records import GENESIS, Record
 from dwd.base.frozen import frozen

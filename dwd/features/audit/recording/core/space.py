@@ -1,7 +1,5 @@
 """Decides whether the audit log may grow on a node, given its quota and the free space on the data disk."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from enum import IntEnum
 

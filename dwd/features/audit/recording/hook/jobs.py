@@ -3,8 +3,6 @@
 If a bucket requires it, the job's start is recorded in the audit log before any access.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Iterator, Mapping
 from typing import Any
 

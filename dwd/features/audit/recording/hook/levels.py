@@ -1,7 +1,5 @@
 """The audit level of a bucket: which access to its objects is recorded."""
 
-from __future__ import annotations
-
 from dwd.base.formats.compliance import Framework
 from dwd.base.settings.declaration import Level, Setting, Stored
 from dwd.base.settings.frameworks import enabled_frameworks

@@ -16,8 +16,6 @@ Invariants:
   code.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import Counter

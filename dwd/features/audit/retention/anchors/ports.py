@@ -1,7 +1,5 @@
 """Defines the interface and the stored record of an anchor: an external service that attests the log's Merkle roots."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator
 from enum import StrEnum
 from typing import Protocol

@@ -4,8 +4,6 @@ That region keeps only the newest root of each audit log. It accepts a new root 
 stored root. It therefore never accepts a root of a rewritten log.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator
 
 from dwd.base.clock import Clock

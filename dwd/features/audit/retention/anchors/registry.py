@@ -3,8 +3,6 @@
 Invariant: a slow or failed anchor delays neither the audit log, which the worker only reads, nor any other anchor.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing, suppress

@@ -4,8 +4,6 @@ The object's key contains the root's number and digest. A rewritten root therefo
 bucket is enough to learn all stored roots.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing, suppress
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Reserves the folders in which anchors store roots on remote S3 servers, so that nothing else uses them."""
 
-from __future__ import annotations
-
 from dwd.base.ids import ClusterId
 from dwd.features.audit.retention.anchors.ports import AnchorKind
 from dwd.features.audit.retention.anchors.wiring import anchors_of

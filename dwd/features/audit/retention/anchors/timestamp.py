@@ -5,8 +5,6 @@ The authority stores nothing, so its replies are kept in the bucket of the audit
 Source: RFC 3161, sections 2.4 and 3.4.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator
 from contextlib import aclosing

@@ -3,8 +3,6 @@
 This module is loaded once an anchor is configured, or when the audit API is used.
 """
 
-from __future__ import annotations
-
 from typing import assert_never
 
 from dwd.base.units import years_to_seconds

@@ -3,8 +3,6 @@
 Source: Elasticsearch Guide, "Bulk API" and "Failure store".
 """
 
-from __future__ import annotations
-
 import re
 from base64 import b64encode
 from collections.abc import Sequence

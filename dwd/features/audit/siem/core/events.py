@@ -3,8 +3,6 @@
 Source: Elastic Common Schema 8.11, "Event", "User", "Source" and "Observer" fields. Other fields go under `dwd`.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from typing import Any

@@ -3,8 +3,6 @@
 The control Raft group stores this configuration. Error messages never include a sink's secret.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import field, replace
 from enum import StrEnum

@@ -5,8 +5,6 @@ Collector Indexer Acknowledgment".
 Hazard: unless the token has indexer acknowledgment, a success says only that the collector has the events in memory.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from hashlib import sha256
 from itertools import pairwise

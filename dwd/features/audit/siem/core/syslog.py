@@ -5,8 +5,6 @@
 Source: RFC 5424, sections 6 and 7.3.1; RFC 5425, section 4.3.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import asdict, replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Authenticates a whole repository file of any kind."""
 
-from __future__ import annotations
-
 from dwd.features.backup.repository.core.damage import make_damaged_error
 from dwd.features.backup.repository.core.keys import RepositoryKey, strip_file_header, verify_signed_file
 from dwd.features.backup.repository.core.nodes import BODIES, RUN

@@ -8,8 +8,6 @@ Hazard: a sum detects accidents, but not deliberate collisions. The separate Mer
 guards against forgery.
 """
 
-from __future__ import annotations
-
 import hashlib
 import struct
 from collections.abc import Iterable

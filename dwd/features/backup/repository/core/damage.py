@@ -3,8 +3,6 @@
 Each error has the file's path in `fields["file"]`.
 """
 
-from __future__ import annotations
-
 from dwd.base.errors import Corrupt, VersionRefused
 
 _HINT = "recover the file from a copy, or use another backup; run `dwctl backup verify` to see what is affected"

@@ -10,8 +10,6 @@ encrypted) or signed:
 Hazard: a salt must be random. Two boxes with the same salt would share key and nonce.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import re

@@ -8,8 +8,6 @@ backup adds a small run to each partition that it changes, so it need not rewrit
 Source: O'Neil et al., "The log-structured merge-tree" (1996), applied to each partition separately.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Sequence
 from dataclasses import field

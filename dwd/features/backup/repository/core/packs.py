@@ -9,8 +9,6 @@ A pack is named by the digest of its table. The table's box uses the pack's path
 box uses "blob", 0x00 and the blob's name.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from dwd.base.frozen import frozen

@@ -3,8 +3,6 @@
 A page is stored as length-prefixed fields: sort key, row, sort key, row, and so on.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import chain
 

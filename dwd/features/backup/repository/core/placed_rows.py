@@ -11,8 +11,6 @@ pack stays. The nonce is zero unless the body is compressed, in which case it de
 Invariant: a key and nonce always encrypt the same bytes, because the digest covers the body.
 """
 
-from __future__ import annotations
-
 import hashlib
 import struct
 from collections import Counter

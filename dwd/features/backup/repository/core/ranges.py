@@ -1,7 +1,5 @@
 """Groups blobs that lie close together in a pack, so that one ranged request reads them all."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from dwd.base.units import KIB, MIB

@@ -16,8 +16,6 @@ Invariant: sort keys compare as `VersionName`s do.
 Hazard: the decoders trust their input. It must be authenticated first.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterable
 

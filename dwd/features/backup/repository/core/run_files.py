@@ -8,8 +8,6 @@
 Each box holds one zstd frame. Its context is the path, 00, and the section's number as u32.
 """
 
-from __future__ import annotations
-
 import struct
 import zlib
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence

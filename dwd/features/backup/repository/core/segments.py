@@ -13,8 +13,6 @@ head begins with the timestamp (u64) of the control snapshot written just before
 the packs (data files) that the changes need, separated by spaces.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 

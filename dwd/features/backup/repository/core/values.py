@@ -3,8 +3,6 @@
 These values are stored as JSON, so the names of their fields are part of the format.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 

@@ -1,7 +1,5 @@
 """Defines the entries of a list of what a damaged repository could not supply."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from dwd.base.versions import LATEST

@@ -1,7 +1,5 @@
 """Opens a repository that may be damaged, and reads its files from a copy if necessary."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Awaitable, Callable, Iterator, Sequence

@@ -3,8 +3,6 @@
 An unreadable manifest is replaced with that of a copy, or rebuilt from the files that no manifest references.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import AsyncIterator, Collection

@@ -1,7 +1,5 @@
 """Reads the intact pages of a damaged run, and works out which sort keys the others covered."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Replays an archive past its missing and damaged segments."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import AsyncIterator

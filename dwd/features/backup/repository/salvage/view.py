@@ -5,8 +5,6 @@ Invariants:
 * a version that a damaged file may have replaced or removed is marked `may_be_outdated`, and lies in one of `losses`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from bisect import bisect_right
 from collections.abc import AsyncIterator, Sequence

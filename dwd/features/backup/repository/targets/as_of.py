@@ -11,8 +11,6 @@ servers let a client choose a version's time:
 Hazard: files that were forged with the repository's key, and files added to `archive/`, are excluded only by time.
 """
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence

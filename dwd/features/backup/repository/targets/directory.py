@@ -8,8 +8,6 @@ repository's `config` folder exists, both before and after its work. The checks 
 read.
 """
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 import os

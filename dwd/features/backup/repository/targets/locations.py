@@ -1,7 +1,5 @@
 """Opens a backup repository's storage without a running cluster, from a directory path or an S3 URL."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import ssl

@@ -1,7 +1,5 @@
 """Defines the interface of a repository's storage backend, called a target."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Sequence
 from typing import Protocol, runtime_checkable
 

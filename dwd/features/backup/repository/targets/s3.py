@@ -5,8 +5,6 @@ that header, the writers of a manifest or configuration agree on its content thr
 files need no lock, because every writer stores equivalent data under one name.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import re

@@ -1,7 +1,5 @@
 """Selects the saved object versions to restore, and determines their destination bucket, key and version."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 

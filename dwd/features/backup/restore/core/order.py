@@ -1,7 +1,5 @@
 """Defines the order in which a restore takes the names of a backup: the buckets named first, and then the rest."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

@@ -5,8 +5,6 @@ work took than the model says. What stays an assumption is the cost of a version
 gain from a different number of nodes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from enum import StrEnum
 

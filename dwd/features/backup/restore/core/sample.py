@@ -1,7 +1,5 @@
 """Defines the sample of a recovery drill: its size, and the random choices that follow from its seed."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 

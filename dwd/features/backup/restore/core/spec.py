@@ -1,7 +1,5 @@
 """Parses the arguments of a restore."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Mapping

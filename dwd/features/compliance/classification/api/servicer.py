@@ -1,7 +1,5 @@
 """The DataClasses service: labels, retentions, holds, proposals, certificates of disposal, and cryptography."""
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 from collections.abc import Sequence

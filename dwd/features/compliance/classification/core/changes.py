@@ -1,7 +1,5 @@
 """Computes and validates changes to a bucket's classification."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable
 from dataclasses import replace

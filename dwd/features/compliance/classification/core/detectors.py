@@ -4,8 +4,6 @@ To keep false positives rare, each detector needs a check digit, a magic number 
 perf.features.bench_detectors` counts false positives.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection
 

@@ -1,7 +1,5 @@
 """Parses the arguments of a disposal job, which select the data to delete."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from dwd.base.errors import InvalidArgument

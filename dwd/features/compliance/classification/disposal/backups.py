@@ -1,7 +1,5 @@
 """Reports which backups may still hold disposed data, and until when."""
 
-from __future__ import annotations
-
 from dwd.base.ids import Stamp, stamp_ms
 from dwd.base.units import DAY_MS, counted, format_instant
 from dwd.features.backup.catalogue.entries import Policy, policies, repos, runs

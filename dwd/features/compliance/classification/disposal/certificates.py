@@ -1,7 +1,5 @@
 """Defines, signs and stores disposal certificates, which attest that data was permanently deleted."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from typing import Protocol
 

@@ -5,8 +5,6 @@ recomputed later. Tags can change. Also, older versions may be selected only bec
 are gone once that version is deleted. Versions are recorded as digests, which hide their keys.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import AsyncIterator, Sequence
 from contextlib import aclosing

@@ -7,8 +7,6 @@ Invariants:
 * if an older version must be kept, deleting the newer versions never makes it the key's current version.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """Searches for remaining traces of disposed data, and describes the results for the certificate."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 

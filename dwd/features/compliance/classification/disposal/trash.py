@@ -1,7 +1,5 @@
 """Erases a disposal's data from the trash, including that of earlier buckets with the same name."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Builds the job that disposes of classified data."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from dwd.blocks.devices.fragments import FragmentRouter

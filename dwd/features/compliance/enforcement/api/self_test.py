@@ -1,7 +1,5 @@
 """Runs the calls of compliance self-tests through the admin API's middleware, in process and as an admin."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Mapping
 from functools import partial

@@ -1,7 +1,5 @@
 """The Compliance gRPC service."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import AsyncIterator, Iterable
 from contextlib import suppress

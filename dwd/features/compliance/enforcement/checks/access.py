@@ -4,8 +4,6 @@ A `probe_` method looks for existing violations. A `verify_` method is a self-te
 expects a refusal.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Checks the audit log, and looks for changes that bypass it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

@@ -1,7 +1,5 @@
 """Lists the buckets that a compliance scope covers, and picks a bucket for self-tests."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 

@@ -5,8 +5,6 @@ precondition that is never true, so it stores nothing. A test of deletion delete
 function that authorizes deletions.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import AsyncIterator, Iterator
 from contextlib import contextmanager

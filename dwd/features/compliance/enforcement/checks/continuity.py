@@ -1,7 +1,5 @@
 """Implements the compliance checks for backups, disaster recovery drills and availability."""
 
-from __future__ import annotations
-
 from dwd.base.clock import Clock
 from dwd.base.errors import Unavailable
 from dwd.base.formats.compliance import CheckFinding, CheckId, Scope

@@ -1,7 +1,5 @@
 """Implements the compliance checks for cryptographic algorithms and key ages."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from pathlib import Path

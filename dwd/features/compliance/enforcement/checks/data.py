@@ -1,7 +1,5 @@
 """The checks of data in transit and at rest."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from dwd.base.formats.compliance import CheckFinding, CheckId, Scope, State

@@ -4,8 +4,6 @@ Turning encryption on leaves older objects as they are, so the setting of a buck
 keeps its position in the control Raft group, and any node can take the next step.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.base.errors import Unavailable

@@ -1,7 +1,5 @@
 """Builds a node's table of compliance checks, by pairing each check's self-test with its probe for violations."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from functools import partial
 

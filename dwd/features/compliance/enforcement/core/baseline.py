@@ -4,8 +4,6 @@ The baseline is an authenticated snapshot of the settings. Applying the later hi
 settings.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 
 from dwd.base.frozen import frozen

@@ -3,8 +3,6 @@
 Reports map the paragraphs of each framework to these checks.
 """
 
-from __future__ import annotations
-
 from dwd.base.formats.compliance import CheckFinding, CheckId, Framework, State
 from dwd.base.frozen import frozen
 

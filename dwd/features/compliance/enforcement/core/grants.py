@@ -4,8 +4,6 @@ A grant is an additional requirement, and never adds permissions. The bucket's o
 request too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from enum import StrEnum

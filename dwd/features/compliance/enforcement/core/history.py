@@ -3,8 +3,6 @@
 For reports, it converts that history into periods with one state each.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 

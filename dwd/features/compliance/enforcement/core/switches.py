@@ -1,7 +1,5 @@
 """Determines which compliance checks apply to each bucket, and builds the errors for refused requests."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from functools import cache
 

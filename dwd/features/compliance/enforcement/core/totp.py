@@ -3,8 +3,6 @@
 Source: RFC 6238. Section 5.2 forbids accepting a code twice. RFC 4226, section 7.3, describes the growing delay.
 """
 
-from __future__ import annotations
-
 import hmac
 import math
 from dataclasses import replace

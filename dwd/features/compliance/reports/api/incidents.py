@@ -1,7 +1,5 @@
 """Implements the Incidents gRPC service."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import asdict
 from typing import Any

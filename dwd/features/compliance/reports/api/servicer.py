@@ -1,7 +1,5 @@
 """The Attestation service: controls, reports and evidence."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Iterator
 from contextlib import aclosing, contextmanager

@@ -1,7 +1,5 @@
 """Reads the stored history of compliance checks for a report, and corrects it where the audit log disagrees."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Builds compliance reports and evidence packages, and signs them with the audit log's key."""
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 from collections.abc import AsyncGenerator, AsyncIterator, Sequence

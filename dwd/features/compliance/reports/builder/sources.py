@@ -1,7 +1,5 @@
 """Collects each kind of evidence named in `dwd/features/compliance/reports/catalogues/evidence.yaml`."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping

@@ -6,8 +6,6 @@ Invariants: a control has the state of its worst check. The state over a period 
 period. A moment without data counts as not assessed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import takewhile

@@ -11,8 +11,6 @@ therefore contain such changes without a matching event. The `before` field of t
 change happened, but not when.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Defines the types for the compliance controls in `dwd/features/compliance/reports/catalogues`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import field
 

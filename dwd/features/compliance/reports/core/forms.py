@@ -5,8 +5,6 @@ follows the Type II format, and an ISO 27001 report follows the statement of app
 the same appendices.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from itertools import groupby

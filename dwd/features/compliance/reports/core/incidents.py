@@ -3,8 +3,6 @@
 Invariants: a note is never changed or removed. An incident is closed only with a cause, and then stays as it is.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 

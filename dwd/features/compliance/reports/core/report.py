@@ -1,7 +1,5 @@
 """Defines the contents of a compliance report. Its JSON and its protobuf message have the same fields."""
 
-from __future__ import annotations
-
 from dwd.base.errors import InvalidArgument
 from dwd.base.formats.compliance import CheckId, Framework, State
 from dwd.base.frozen import frozen

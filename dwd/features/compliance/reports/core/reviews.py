@@ -1,7 +1,5 @@
 """Defines access reviews. A review lists who had which access when it was opened, and the decision on each entry."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from enum import StrEnum
 

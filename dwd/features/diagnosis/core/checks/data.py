@@ -1,7 +1,5 @@
 """Checks that data is redundant, and that the background work protecting it is running."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Checks that disks are durable, fast, separate and responsive, and have free space."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 

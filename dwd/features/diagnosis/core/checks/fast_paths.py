@@ -1,7 +1,5 @@
 """Reports where a daemon uses a slower fallback, because it lacks a feature of its platform or a bulk socket."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 

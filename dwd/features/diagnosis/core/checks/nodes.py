@@ -1,7 +1,5 @@
 """Checks that the nodes reach each other, and agree on time, version and settings."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 

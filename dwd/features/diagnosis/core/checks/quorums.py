@@ -1,7 +1,5 @@
 """Checks that voters and failure domains give the expected fault tolerance."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 

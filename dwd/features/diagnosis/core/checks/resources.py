@@ -1,7 +1,5 @@
 """Checks that the system gives each daemon the descriptors, memory and processors that it needs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from dwd.base.connection_shares import count_needed_connections

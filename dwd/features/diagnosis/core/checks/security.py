@@ -1,7 +1,5 @@
 """Checks that certificates are not about to expire, that policies can take effect, and that clients use TLS."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from dwd.api.admin.snapshot import Certificate

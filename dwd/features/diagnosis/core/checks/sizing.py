@@ -1,7 +1,5 @@
 """Checks that a cluster's disks suit each other: the metadata disks in size, and the devices in speed."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 

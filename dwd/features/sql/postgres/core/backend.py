@@ -6,8 +6,6 @@ worker process encodes them.
 Source: PostgreSQL manual, "Frontend/Backend Protocol", "Message Formats" and "Error and Notice Message Fields".
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Sequence
 

@@ -4,8 +4,6 @@ Only the start of a text is read. Anything unrecognized is treated as a query. Q
 `dwd.features.sql.guard`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from enum import StrEnum

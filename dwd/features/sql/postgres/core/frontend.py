@@ -9,8 +9,6 @@ the type byte. Text is UTF-8 and ends with a zero byte.
 Source: PostgreSQL manual, "Frontend/Backend Protocol", "Message Formats".
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable, Mapping
 from dataclasses import field

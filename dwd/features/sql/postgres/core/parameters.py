@@ -9,8 +9,6 @@ The binary forms of numerics and arrays are, with each field's size in bytes:
 Source: PostgreSQL manual, "Data Types" for the text forms; the send functions of each type for the binary ones.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 import re
 import struct

@@ -6,8 +6,6 @@ The module does no I/O itself. Code that needs a query result is written as a ge
 connection handler to perform.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Generator, Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -13,8 +13,6 @@ bound parameters.
 Source: PostgreSQL manual, "Frontend/Backend Protocol", "Message Flow"; "DECLARE", "FETCH" and "MOVE".
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Mapping
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Defines the settings of a PostgreSQL session. SET accepts a value only if the server really honors it."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

@@ -10,8 +10,6 @@ Invariants:
 Source: PostgreSQL manual, "COPY".
 """
 
-from __future__ import annotations
-
 import re
 from collections import deque
 from collections.abc import Sequence

@@ -3,8 +3,6 @@
 Queries are read-only, so only changes to session settings can be committed or rolled back.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import Enum
 

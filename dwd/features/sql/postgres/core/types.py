@@ -3,8 +3,6 @@
 Source: the catalog `pg_type` of PostgreSQL 15. Clients have its type OIDs built in.
 """
 
-from __future__ import annotations
-
 import re
 
 from dwd.base.frozen import frozen

@@ -1,7 +1,5 @@
 """Encodes result rows as an Arrow IPC stream, using only types that every Arrow reader supports."""
 
-from __future__ import annotations
-
 import io
 
 import duckdb

@@ -1,7 +1,5 @@
 """Defines the interface of result encoders, and their shared helpers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Protocol, cast
 

@@ -6,8 +6,6 @@ lines, but it would need ten times a value's size in memory, while Arrow needs t
 Source: RFC 8259, RFC 4180.
 """
 
-from __future__ import annotations
-
 import json
 import re
 

@@ -1,7 +1,5 @@
 """Creates a DuckDB view for each `read(...)` call and each stored view in a statement."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace

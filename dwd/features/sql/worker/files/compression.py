@@ -7,8 +7,6 @@ goes undetected. In files written by bgzip or pzstd, a block shows whether more 
 detected.
 """
 
-from __future__ import annotations
-
 import re
 import zlib
 from collections.abc import Callable, Iterable, Iterator

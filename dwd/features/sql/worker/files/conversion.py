@@ -3,8 +3,6 @@
 If a value is ambiguous or does not fit the type, the query fails. Queries that do not use that column are not affected.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 

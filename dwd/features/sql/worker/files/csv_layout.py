@@ -4,8 +4,6 @@ Invariant: lines are skipped automatically only if they are above a header. If t
 fails, and the user must set the `skip` option. Likewise, a first line that could be a header or data needs `header`.
 """
 
-from __future__ import annotations
-
 import csv
 import re
 from collections import Counter

@@ -4,8 +4,6 @@ Invariants: quoted values never change. No line is added or removed, so the line
 original file.
 """
 
-from __future__ import annotations
-
 import csv
 import io
 import math

@@ -4,8 +4,6 @@ DuckDB's auto-detection is off. This package detects the dialect and the column 
 rows into text fields, which the expressions from `conversion` then convert.
 """
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from collections.abc import Collection, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Builds expressions through DuckDB's Python API, which safely quotes names and values taken from files."""
 
-from __future__ import annotations
-
 from duckdb import CaseExpression, ConstantExpression, Expression, FunctionExpression, col
 from duckdb.sqltypes import VARCHAR
 

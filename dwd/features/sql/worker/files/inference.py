@@ -1,7 +1,5 @@
 """Infers a column's type and notation (how its values are written) from sampled values."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from dataclasses import replace

@@ -3,8 +3,6 @@
 DuckDB extracts each field as text, and dwd's expressions convert the text to the field's type.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Collection, Iterable, Iterator

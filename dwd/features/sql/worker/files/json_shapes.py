@@ -1,7 +1,5 @@
 """Infers the nested types of JSON values from a sample, and builds the expressions that convert and check them."""
 
-from __future__ import annotations
-
 import json
 from collections import defaultdict
 from collections.abc import Callable, Sequence

@@ -5,8 +5,6 @@ which is used twice. Python matches it against a sample to choose the notation, 
 value in the scan. Both use RE2, so they agree.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Collection, Iterator

@@ -5,8 +5,6 @@ are compared first. If they are equal, all files go to DuckDB's reader unchanged
 checked when DuckDB opens it. That costs no extra read, because DuckDB needs the file's footer anyway.
 """
 
-from __future__ import annotations
-
 import base64
 import re
 from collections import Counter, defaultdict

@@ -3,8 +3,6 @@
 DuckDB's own inference would drop a UTC offset, read 0x10 as 16, and read 01-02-03 as a date in the year 1.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 import re
 from collections.abc import Callable, Sequence

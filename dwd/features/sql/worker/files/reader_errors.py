@@ -1,7 +1,5 @@
 """Rewords the errors of DuckDB's readers, so that each names its file and advises only options that `read()` has."""
 
-from __future__ import annotations
-
 import re
 
 from dwd.base.errors import DwError

@@ -6,8 +6,6 @@ Invariant: paths and options reach DuckDB as values, never as SQL text. A view c
 values from a DuckDB variable.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property

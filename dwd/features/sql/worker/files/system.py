@@ -4,8 +4,6 @@ DuckDB calls it from many threads at once. The file system never expands wildcar
 character.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 import re
 import threading

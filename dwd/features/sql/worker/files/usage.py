@@ -1,7 +1,5 @@
 """Analyzes which file columns a statement may depend on. When unsure, it assumes a dependency."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from functools import cached_property

@@ -3,8 +3,6 @@
 The rows describe dwd's system tables and the views that this user can see. They reveal nothing about other users.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import product

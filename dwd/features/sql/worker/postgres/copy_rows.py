@@ -8,8 +8,6 @@ Hazard: drivers expect the binary header in the same message as the first row.
 Source: PostgreSQL manual, "COPY", "File Formats".
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 import pyarrow as pa

@@ -1,7 +1,5 @@
 """Validates a PostgreSQL client's statement, and binds the functions and catalog tables that it references."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace

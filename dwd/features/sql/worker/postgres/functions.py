@@ -4,8 +4,6 @@ Macros look up catalog data in DuckDB variables, which are bound as values. They
 shadow the column names in a macro's arguments.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import LiteralString

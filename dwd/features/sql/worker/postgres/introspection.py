@@ -11,8 +11,6 @@ Invariant: a query with placeholders is only described, and never returns rows. 
 values, its column types may differ from the described ones. The session then rejects the result.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial

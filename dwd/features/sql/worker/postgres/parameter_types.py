@@ -4,8 +4,6 @@ As in PostgreSQL, a parameter gets the type to which it is cast. Otherwise it ge
 it is compared or combined. A function argument gets the first type in `_COMMON` that the function accepts.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace

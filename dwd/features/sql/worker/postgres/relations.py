@@ -5,8 +5,6 @@ A column is written as NAME:TYPE. If a row has no value for a column, the type's
 Source: PostgreSQL 15 manual, "System Catalogs" and "The Information Schema". Columns that no client reads are left out.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 import pyarrow as pa

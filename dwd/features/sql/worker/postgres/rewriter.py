@@ -4,8 +4,6 @@ Invariants: an edit inserts only constant text, never a parameter value. The che
 text, so a faulty edit cannot bypass them.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 import re
 from collections.abc import Iterator

@@ -10,8 +10,6 @@ numerics and intervals go through Python one by one.
 Source: PostgreSQL manual, "Message Formats"; dwd.features.sql.postgres.core.parameters shows the binary forms.
 """
 
-from __future__ import annotations
-
 import array
 import json
 import re

@@ -1,7 +1,5 @@
 """Builds nodes of DuckDB's syntax tree, and prints a tree as SQL."""
 
-from __future__ import annotations
-
 import json
 import re
 import secrets

@@ -6,8 +6,6 @@ Invariants: before DuckDB binds a probe query, it is checked to name only tables
 may use. A view over files is bound at most once, and only if the type of one of its columns is needed.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Sequence

@@ -3,8 +3,6 @@
 It also traces a column reference back to the expression that computes the column.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from itertools import takewhile

@@ -4,8 +4,6 @@ The daemon sends the rows in encoded batches called pages. `dwd.features.sql.cor
 become Arrow record batches without a Python object per row.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial

@@ -8,8 +8,6 @@ If the scan omits a row, an outer join produces NULLs in its place. The conditio
 would have rejected the row.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from functools import reduce
 

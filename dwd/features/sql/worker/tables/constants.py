@@ -1,7 +1,5 @@
 """Evaluates constant expressions with DuckDB, so that their values match what the query will see."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import duckdb

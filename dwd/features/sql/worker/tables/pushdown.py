@@ -6,8 +6,6 @@ needs. Each reference is filtered by the WHERE clause of its own SELECT, and by 
 Invariant: the query gives the same result over the scan as over the whole table.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from functools import reduce

@@ -1,7 +1,5 @@
 """Parses the JSON of a Kubernetes StatefulSet and its pods. The dwd release is read from the image tag."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from enum import Enum
 from typing import Any

@@ -6,8 +6,6 @@ result in its termination message. The check also makes the host pull the image,
 Hazard: Kubernetes removes an ephemeral container only with its pod, so this module limits their number per pod.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.base.errors import Corrupt, NotFound, SafetyRefused

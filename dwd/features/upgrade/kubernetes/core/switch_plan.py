@@ -7,8 +7,6 @@ A rollback must start with the broken pod, but `partition` cannot select one pod
 OnDelete strategy and deletes the pods itself. Its last step restores the rolling strategy.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from dwd.base.errors import NotFound, SafetyRefused

@@ -11,8 +11,6 @@ Invariants:
 * A region keeps its clients while no other region can take them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

@@ -7,8 +7,6 @@ After its upgrade, a region gets its traffic back in steps. Each step is a weigh
     approve   comma-separated weights that need an operator's approval, or "none" for no approvals
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from dwd.base.frozen import frozen

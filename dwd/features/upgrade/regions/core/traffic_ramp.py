@@ -9,8 +9,6 @@ SLO, its weight drops to 0 at once and all approvals are canceled. The weight th
 the ramp.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import replace
 

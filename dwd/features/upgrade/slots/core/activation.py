@@ -13,8 +13,6 @@ refuses the data, so only the new release can run.
 Hazard: the activation record is a file that supervisors of both releases read. It may only gain fields.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from enum import StrEnum
 from typing import assert_never

@@ -4,8 +4,6 @@ Only the manifest is signed. The wheels are verified through its hashes.
 Invariant: a manifest is parsed only after its signature has been verified with a trusted key.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

@@ -3,8 +3,6 @@
 Each call opens a new connection, because calls are rare and an idle connection would need keepalive pings.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Implements the gRPC service of the supervisor, the process that runs a node's daemon and switches its release."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container
 from typing import TYPE_CHECKING, Any
 

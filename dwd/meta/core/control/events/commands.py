@@ -3,8 +3,6 @@
 A subject is a label for a resource that an event concerns, such as a node or a bucket (`dwd.base.subjects`).
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
 
 from dwd.base.frozen import frozen

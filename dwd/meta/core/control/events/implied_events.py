@@ -8,8 +8,6 @@ Hazard: every replica derives and stores the events itself, and all must store t
 run. So any change to a command's events must take effect only from a new control group version.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 

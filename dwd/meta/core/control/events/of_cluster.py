@@ -3,8 +3,6 @@
 Each public function takes a command and yields that command's events. It does not apply the command.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import replace

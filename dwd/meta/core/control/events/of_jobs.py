@@ -4,8 +4,6 @@ Each public function takes a command and yields that command's events. It does n
 cause no events, because they come every second.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Mapping

@@ -3,8 +3,6 @@
 A function that takes a command yields that command's events. It does not apply the command.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 

@@ -3,8 +3,6 @@
 The history is empty until the control Raft group is upgraded to a version that has the event tables.
 """
 
-from __future__ import annotations
-
 from dwd.meta.core.control.events import table
 from dwd.meta.core.control.events.commands import (
     PAGE_MAX,

@@ -3,8 +3,6 @@
 These are the creation of the cluster, the joining of each node, and the failure of each node that is down.
 """
 
-from __future__ import annotations
-
 from dwd.base.ids import Stamp, stamp_ms
 from dwd.meta.core.control.events import of_nodes, table
 from dwd.meta.core.control.events.commands import RecordEvent

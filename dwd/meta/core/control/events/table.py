@@ -17,8 +17,6 @@ which advances by at most a day between two events. To allow for one such jump, 
 KEPT_MS.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Applies the command `ChangeIam`, which edits IAM entities such as policies, groups and roles."""
 
-from __future__ import annotations
-
 from dwd.meta.core.control import users
 from dwd.meta.core.control.commands import ChangeIam
 from dwd.meta.core.control.iam import regions, table

@@ -10,8 +10,6 @@ A policy's default version is its `document`, and `version:ID` holds each other 
 trust policy: references and claims decide who may assume a role.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 

@@ -14,8 +14,6 @@ An entity is a set of attributes with text values. An attribute named KIND:NAME 
 The module `details` defines more attributes, such as tags and inline policies.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from enum import IntEnum

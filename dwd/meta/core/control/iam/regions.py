@@ -12,8 +12,6 @@ note set, with the value LIMITED. Older regions treat that user or key as disabl
 value.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from dwd.base.crdt.notes import Notes

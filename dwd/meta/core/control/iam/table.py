@@ -6,8 +6,6 @@ Hazard: references between entities are checked only for changes made in this re
 are merged, an entity may refer to one that no longer exists.
 """
 
-from __future__ import annotations
-
 from dwd.base.errors import AlreadyExists, Busy, Conflict, NotFound
 from dwd.base.migrations import Scope
 from dwd.base.units import join_first_few

@@ -4,8 +4,6 @@ A label assigns objects to a data class, and retention periods and holds apply t
 protection wins.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator
 

@@ -3,8 +3,6 @@
 The update happens in the same transaction as the command.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 

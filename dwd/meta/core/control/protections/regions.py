@@ -19,8 +19,6 @@ Regions whose control Raft group is below version 19 do not know protection acco
   the document until that edit arrives, and ignores the document afterward.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from dwd.base.crdt.clock import covers

@@ -10,8 +10,6 @@ Hazard: every replica encodes classifications itself, and all must write the sam
 a new classification field needs a new control group version.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from dwd.base import subjects

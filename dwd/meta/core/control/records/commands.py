@@ -1,7 +1,5 @@
 """Defines the commands and queries for records, the small named values that the control Raft group stores."""
 
-from __future__ import annotations
-
 from dataclasses import field
 
 from dwd.base.frozen import frozen

@@ -6,8 +6,6 @@ Other packages keep settings and histories here through `dwd.meta.records`. Noth
 package must trim its own history.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from dwd.base import gates

@@ -16,8 +16,6 @@ Deleting a user or key removes its `born` or `user` note. Only a creation sets t
 change can undo the deletion. The account of a deleted resource stays as its tombstone.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Callable, Iterable, Mapping

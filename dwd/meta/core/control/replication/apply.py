@@ -1,7 +1,5 @@
 """Dispatches the commands and queries about the federation, the set of regions that replicate to each other."""
 
-from __future__ import annotations
-
 from typing import assert_never
 
 from dwd.base.errors import Conflict

@@ -4,8 +4,6 @@ Names on the wire call the federation's config the "charter". An account is the 
 or bucket. Each command is safe to send twice.
 """
 
-from __future__ import annotations
-
 from dataclasses import field
 from enum import IntEnum
 

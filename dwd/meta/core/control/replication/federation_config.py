@@ -5,8 +5,6 @@ The regions agree on each config through Paxos. Each region's control Raft group
 bytes.
 """
 
-from __future__ import annotations
-
 from functools import cache
 
 from pydantic import TypeAdapter, ValidationError

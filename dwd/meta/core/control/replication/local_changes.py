@@ -3,8 +3,6 @@
 Each resource has an account, a CRDT map of its state. The account is updated in the same transaction as the resource.
 """
 
-from __future__ import annotations
-
 from dwd.base.formats.bucket_owners import decode_owner
 from dwd.base.formats.classification import CLASSIFICATION
 from dwd.base.ids import RegionId

@@ -7,8 +7,6 @@ another region, the owner is stored as a disabled user.
 This module does not delete buckets, because that involves their shards. `dwd.regions.accounts` deletes them.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 

@@ -16,8 +16,6 @@ Invariants:
   if they have the same name.
 """
 
-from __future__ import annotations
-
 from dwd.base import gates
 from dwd.meta.core.control.replication import accounts
 from dwd.meta.core.control.replication.accounts import DISABLED

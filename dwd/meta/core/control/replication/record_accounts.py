@@ -14,8 +14,6 @@ Invariants:
 * A write wins over a concurrent deletion, unless it has a secret and the deletion is later.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.base import gates

@@ -3,8 +3,6 @@
 The control Raft group has these tables from its schema version 12 on.
 """
 
-from __future__ import annotations
-
 from dwd.base import gates
 from dwd.meta.core.tx import Reader, Tx, has_table, has_version
 

@@ -1,7 +1,5 @@
 """The command that changes settings, and the query for their history."""
 
-from __future__ import annotations
-
 from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp
 from dwd.meta.core.query import Query

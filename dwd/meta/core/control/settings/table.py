@@ -7,8 +7,6 @@ Invariants: settings versions count up by one. Trimming the history drops whole 
 newest version.
 """
 
-from __future__ import annotations
-
 from dwd.base import gates
 from dwd.base.errors import Busy, Conflict, InvalidArgument, NotFound
 from dwd.base.formats.classification import RECORDS_VERSION

@@ -1,7 +1,5 @@
 """The command and queries for SLO counters ("tallies" on the wire). All times are Unix seconds."""
 
-from __future__ import annotations
-
 from enum import IntEnum
 
 from dwd.base.frozen import frozen

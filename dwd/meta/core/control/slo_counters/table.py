@@ -12,8 +12,6 @@ Invariants:
 * Quarter-hour rows are limited by number and not by age, so a clock that jumps ahead deletes none.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.base import gates

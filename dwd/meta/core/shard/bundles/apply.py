@@ -4,8 +4,6 @@ An object joins a bundle through its own PutObject or MergeRemote, or through Mo
 arrive in any order, and some may never arrive.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.base.blocks import UNNAMED, BundleMember, StoredBlock

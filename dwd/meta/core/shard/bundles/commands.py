@@ -1,7 +1,5 @@
 """Commands and queries for bundles. A bundle is a block that several small objects, its members, share."""
 
-from __future__ import annotations
-
 from dwd.base.blocks import UNNAMED, BundleMember, StoredBlock
 from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId

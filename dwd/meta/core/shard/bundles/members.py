@@ -9,8 +9,6 @@ Invariants:
 * a bucket's usage counts members and not their bundles, so deleted members use no quota.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from dwd.base.blocks import BundleMember

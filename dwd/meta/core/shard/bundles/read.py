@@ -1,7 +1,5 @@
 """Answers the queries for bundles, the blocks that several small objects share."""
 
-from __future__ import annotations
-
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import BlockId
 from dwd.meta.core.shard import blocks

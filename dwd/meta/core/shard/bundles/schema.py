@@ -5,8 +5,6 @@ number of live bytes in each bundle. `spent_bundles` has tombstones for recently
 bundle by the original ID of its block.
 """
 
-from __future__ import annotations
-
 from dwd.base import gates
 from dwd.meta.core.tx import Reader, Tx, has_table, has_version
 

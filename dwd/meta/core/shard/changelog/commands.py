@@ -6,8 +6,6 @@ Timestamps (stamps) increase with every entry of a shard's log. So the stamp in 
 watermark: all later commands of that shard get higher stamps.
 """
 
-from __future__ import annotations
-
 from dataclasses import field
 
 from dwd.base.frozen import fast_dataclass, frozen

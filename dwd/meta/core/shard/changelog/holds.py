@@ -1,7 +1,5 @@
 """Creates, trims and releases holds. A hold makes a shard retain its changelog for a backup."""
 
-from __future__ import annotations
-
 from typing import assert_never
 
 from dwd.base.errors import Conflict, InvalidArgument

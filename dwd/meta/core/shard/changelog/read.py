@@ -3,8 +3,6 @@
 A hold is a backup's request that the shard retain its changelog, like a PostgreSQL replication slot.
 """
 
-from __future__ import annotations
-
 from operator import itemgetter
 from typing import LiteralString, assert_never
 

@@ -13,8 +13,6 @@ Invariants:
   command, so the result does not depend on how log entries were batched.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import LiteralString
 

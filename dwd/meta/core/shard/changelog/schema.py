@@ -4,8 +4,6 @@
 bucket and prefix.
 """
 
-from __future__ import annotations
-
 from dwd.base import gates
 from dwd.meta.core.tx import Reader, Tx, has_table, has_version
 

@@ -3,8 +3,6 @@
 Daemons of earlier releases refuse the query as unknown.
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
 
 from dwd.base.frozen import frozen

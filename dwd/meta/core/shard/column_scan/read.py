@@ -4,8 +4,6 @@ A column is one byte string, in the format of `dwd.features.sql.core.pages`. The
 separators, because they never occur in UTF-8 text.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import LiteralString
 

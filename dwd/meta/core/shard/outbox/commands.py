@@ -3,8 +3,6 @@
 A *queue* holds the events of one bucket for one webhook.
 """
 
-from __future__ import annotations
-
 from dwd.base.frozen import frozen
 from dwd.base.ids import LogIndex, Stamp
 from dwd.meta.core.query import ShardQuery

@@ -8,8 +8,6 @@ If a write from another region arrives while the key has a draft, that write's e
 draft first, and the events must follow that order.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import asdict
 

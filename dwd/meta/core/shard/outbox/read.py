@@ -1,7 +1,5 @@
 """Answers the queries of a shard's outbox, which stores bucket notification events until they are delivered."""
 
-from __future__ import annotations
-
 from hashlib import sha256
 from typing import assert_never
 

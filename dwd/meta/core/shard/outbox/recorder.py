@@ -8,8 +8,6 @@ Invariants:
 * after a `flush`, `outbox_queues` has each queue's exact totals, regardless of how log entries were batched.
 """
 
-from __future__ import annotations
-
 import json
 from typing import NamedTuple
 

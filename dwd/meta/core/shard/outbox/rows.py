@@ -1,7 +1,5 @@
 """Defines the in-memory and stored forms of a bucket notification event in a shard's outbox."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from json.encoder import encode_basestring_ascii as quoted

@@ -1,7 +1,5 @@
 """Defines the tables in which a shard stores undelivered bucket notifications, and the migration that creates them."""
 
-from __future__ import annotations
-
 from dwd.base.migrations import Scope
 from dwd.base.notifications import OUTBOX_VERSION
 from dwd.meta.core.migrations.migration import Migration

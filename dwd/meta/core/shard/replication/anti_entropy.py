@@ -3,8 +3,6 @@
 The queries read the bucket's Merkle tree, and whether each object version has been delivered to a given region.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 from typing import assert_never

@@ -1,7 +1,5 @@
 """Dispatches each shard command for replication between regions to its handler."""
 
-from __future__ import annotations
-
 from typing import assert_never
 
 from dwd.base.versions import is_draft

@@ -7,8 +7,6 @@ Invariant: the pages of a count include every change that was pending when the c
 change. A change that moves from the feed to the retry queue between two pages may be counted twice.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.base.errors import InvalidArgument

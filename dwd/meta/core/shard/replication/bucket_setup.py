@@ -4,8 +4,6 @@ Starting creates a replication entry (a CRDT register) for each existing object 
 replication state.
 """
 
-from __future__ import annotations
-
 from itertools import chain, repeat
 
 from dwd.base.crdt.clock import REGION_ID_MAX, dot_at

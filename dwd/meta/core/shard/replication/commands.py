@@ -7,8 +7,6 @@ ShareBucket starts a bucket's replication. Before that, only SetWriteGate and Fo
 commands fail with Unavailable geo.not_shared.
 """
 
-from __future__ import annotations
-
 from dataclasses import field
 
 from dwd.base import gates

@@ -4,8 +4,6 @@ When two regions write a key concurrently, one write wins. The losing write is k
 conflict record, until the conflict is resolved.
 """
 
-from __future__ import annotations
-
 from dataclasses import field
 from enum import IntEnum
 

@@ -8,8 +8,6 @@ Resolving a conflict turns its record into a tombstone with a new dot. That tomb
 losing writer had seen.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 

@@ -8,8 +8,6 @@ Invariants:
 * if automatic resolution chooses the losing version, the former winner becomes a conflict record itself.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.base.crdt.clock import region_of

@@ -12,8 +12,6 @@ Invariants:
 * the digest of a leaf in the bucket's Merkle tree is the sum of its entries' digests.
 """
 
-from __future__ import annotations
-
 import json
 
 from dwd.base.crdt import merkle

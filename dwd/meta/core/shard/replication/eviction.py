@@ -1,7 +1,5 @@
 """Applies DropCopies, which removes object versions of a replicated bucket from this region only."""
 
-from __future__ import annotations
-
 from dwd.base.crdt import merkle
 from dwd.base.crdt.clock import lowest_dot
 from dwd.base.crdt.register import Register

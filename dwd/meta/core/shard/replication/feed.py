@@ -10,8 +10,6 @@ Invariants:
 * a tombstone is collected only once every region has acknowledged it (causal stability), never by its age alone.
 """
 
-from __future__ import annotations
-
 from dwd.base.errors import Conflict
 from dwd.base.ids import RegionId, Stamp
 from dwd.base.limits import BLOCK_BYTES

@@ -4,8 +4,6 @@ Invariant: a region that has one version of a key gets every later version, even
 is not left with a stale copy when a tag is removed or a filter is narrowed. Tombstones go to all regions.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from functools import lru_cache

@@ -5,8 +5,6 @@ the version, so any node of any region can find them and resume the transfer. Th
 garbage collected like those of an abandoned upload.
 """
 
-from __future__ import annotations
-
 import hashlib
 
 from dwd.base.errors import Busy, Conflict, InvalidArgument

@@ -6,8 +6,6 @@ Each write is also reported to `shard.trackers`. A running restore job uses thos
 changed a version.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.base.crdt.notes import UNEDITED, edit_notes

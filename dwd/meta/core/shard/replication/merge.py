@@ -9,8 +9,6 @@ Invariants:
 * a remote write can replace a locked version only if the writing region knew of the lock.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.base import gates

@@ -6,8 +6,6 @@ changes, form the bucket's replication feed.
 Each query is sent to one shard, whose schema version must support replication.
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
 
 from dwd.base import gates

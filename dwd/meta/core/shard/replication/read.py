@@ -1,7 +1,5 @@
 """Answers a shard's queries about buckets that are replicated between regions, and about their keys."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import assert_never
 

@@ -3,8 +3,6 @@
 The write that lost a conflict is kept as a hidden version, called a conflict record, until the conflict is resolved.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import assert_never
 

@@ -11,8 +11,6 @@ Invariant: a write commits under a reservation only if its own shard has no chan
 not revoked the reservation. So whoever has a later change by the holder knows that no more writes will follow under it.
 """
 
-from __future__ import annotations
-
 from dwd.base.crdt import merkle
 from dwd.base.crdt.clock import dot_at, region_of
 from dwd.base.crdt.register import NO_DOT, Register

@@ -4,8 +4,6 @@ Each version in such a bucket has a replication entry (`SharedEntry`). The entri
 the bucket's replication feed.
 """
 
-from __future__ import annotations
-
 from dataclasses import field
 
 from dwd.base.crdt.register import Register

@@ -1,7 +1,5 @@
 """Defines the tables for buckets that are replicated between regions. A shard has them from version 12 on."""
 
-from __future__ import annotations
-
 from dwd.base import gates
 from dwd.meta.core.tx import Reader, Tx, has_table, has_version
 

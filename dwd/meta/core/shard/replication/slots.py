@@ -8,8 +8,6 @@ The losing versions of conflicts are in the table `displaced`. They do not count
 address them.
 """
 
-from __future__ import annotations
-
 from dwd.base.notifications import Event
 from dwd.base.sql_text import placeholders
 from dwd.base.versions import CURRENT, NULL_VERSION, Lock, Versioning, is_hidden_version

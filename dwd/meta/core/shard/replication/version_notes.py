@@ -11,8 +11,6 @@ When regions edit the same note concurrently, the result is as follows:
 The storage class is not a note: each region moves its own copy according to the bucket's lifecycle rules.
 """
 
-from __future__ import annotations
-
 import re
 
 from dwd.base.crdt.notes import Notes

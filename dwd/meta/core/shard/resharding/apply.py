@@ -1,7 +1,5 @@
 """Applies the commands that split and merge shards."""
 
-from __future__ import annotations
-
 from typing import assert_never
 
 from dwd.base import gates

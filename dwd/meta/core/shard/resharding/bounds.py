@@ -5,8 +5,6 @@ the trim ends, every statement that scans many keys must exclude the sibling's r
 from `read_own_key_range`. Any other scan adds the condition from `own_rows_sql`.
 """
 
-from __future__ import annotations
-
 from typing import LiteralString, NamedTuple
 
 from dwd.base.errors import Busy, WrongShard

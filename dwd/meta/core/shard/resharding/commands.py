@@ -4,8 +4,6 @@ The old shards are the parents, and the new shards are the children. The two chi
 resharding's ID is the Raft group ID of its first child.
 """
 
-from __future__ import annotations
-
 from dwd.base import gates
 from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, NodeId, Stamp

@@ -12,8 +12,6 @@ Invariant: only a split makes a shard start referencing another shard's block. S
 block, none ever will, and the owner may drop its claim (`dwd.cluster.sharding.claims`).
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from dwd.base.errors import InvariantViolation

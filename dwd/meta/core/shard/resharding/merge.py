@@ -5,8 +5,6 @@ It works on copies. Call `prepare_parents` on both, and then `merge_right_parent
 Invariant: every replica must get the same result, so new numbers are always assigned in primary key order.
 """
 
-from __future__ import annotations
-
 from dwd.base.errors import InvariantViolation
 from dwd.base.ids import LogIndex
 from dwd.meta.core import sessions

@@ -10,8 +10,6 @@ changelog advances that time. Suppose that one parent is trimmed up to 10:00, an
 the time up to which all shards have been backed up.
 """
 
-from __future__ import annotations
-
 from dwd.meta.core.shard.changelog.holds import HELD_BYTES_MAX
 from dwd.meta.core.shard.resharding.bounds import INSIDE, Bounds
 from dwd.meta.core.tx import Tx

@@ -7,8 +7,6 @@ The left parent's database is `main`, and the right parent's is `other`. This st
 replication entries are merged.
 """
 
-from __future__ import annotations
-
 from typing import LiteralString
 
 from dwd.meta.core.shard import cursors

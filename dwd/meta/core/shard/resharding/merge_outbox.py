@@ -3,8 +3,6 @@
 The left parent's database is `main`, and the right parent's is `other`.
 """
 
-from __future__ import annotations
-
 from dwd.meta.core.shard.outbox import schema
 from dwd.meta.core.tx import At, Tx
 

@@ -1,7 +1,5 @@
 """Answers the queries that are used to split and merge shards."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import deque
 from itertools import accumulate

@@ -1,7 +1,5 @@
 """Defines the tables that are used to split and merge shards. A shard has them from version 15 on."""
 
-from __future__ import annotations
-
 from dwd.base import gates
 from dwd.meta.core.shard.ranges import LAST
 from dwd.meta.core.tx import Reader, Tx, has_table, has_version

@@ -6,8 +6,6 @@ here recounts the usage of the bucket that contains the split point.
 Invariant: every replica gets the same result.
 """
 
-from __future__ import annotations
-
 from typing import LiteralString
 
 from dwd.meta.core.shard.changelog.schema import INHERITED_VERSION

@@ -7,8 +7,6 @@ byte and upload counts, because the split has already corrected them.
 Invariant: once a table is trimmed, no other command adds a row to it that lies outside the shard's key range.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import LiteralString
 

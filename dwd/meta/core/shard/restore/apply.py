@@ -7,8 +7,6 @@ Invariants:
 * rows are changed through the same functions as for other writes, so other regions and backups learn of the changes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import assert_never

@@ -4,8 +4,6 @@ A restore job first sends OpenVigil. That opens a change tracker ("vigil" on the
 change during the restore. StageSaved and PlaceVersions fail unless the job's tracker is open.
 """
 
-from __future__ import annotations
-
 from dataclasses import field
 
 from dwd.base.blocks import BundleMember, StoredBlock

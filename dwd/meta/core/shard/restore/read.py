@@ -1,7 +1,5 @@
 """Reports the current state of the object versions that a restore is about to write."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Sequence
 from typing import LiteralString

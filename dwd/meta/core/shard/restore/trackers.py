@@ -8,8 +8,6 @@ Each restore job opens a change tracker, which tables and commands call a "vigil
 * `touches` has one row (`job`, `bucket`, `key`, `name`) for each changed version, where `name` is the version ID.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from dwd.base import gates

@@ -1,7 +1,5 @@
 """Dispatches the commands for strong (linearizable) buckets, and rejects writes that would bypass Paxos."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import assert_never
 

@@ -4,8 +4,6 @@ Config changes go through the shard's own Raft log, in order with its writes and
 write against the same config. That holds even if a node's copy of the cluster-wide state (the control Raft group) lags.
 """
 
-from __future__ import annotations
-
 from dwd.base.crdt.clock import REGION_ID_MAX
 from dwd.base.errors import InvalidArgument
 from dwd.base.sql_text import quote_identifier

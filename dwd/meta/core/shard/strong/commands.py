@@ -4,8 +4,6 @@ A `Pact` is such a bucket's config, and `era` is that config's epoch. A `Decree`
 undecided write. A request with an `era` that the shard lacks fails with Unavailable geo.strong_changing.
 """
 
-from __future__ import annotations
-
 from dwd.base.crdt.register import NO_DOT
 from dwd.base.frozen import frozen
 from dwd.base.ids import RegionId, Stamp

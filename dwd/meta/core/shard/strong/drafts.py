@@ -9,8 +9,6 @@ Invariants:
   proposed has ended.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.base.crdt.register import Register

@@ -1,7 +1,5 @@
 """Answers a shard's queries for strong buckets, whose keys are linearizable across regions through Paxos."""
 
-from __future__ import annotations
-
 from typing import assert_never
 
 from dwd.base.crdt.clock import vector_of

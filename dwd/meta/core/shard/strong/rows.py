@@ -1,7 +1,5 @@
 """Defines the Paxos values and acceptor state of strong buckets, whose keys are linearizable across regions."""
 
-from __future__ import annotations
-
 from enum import IntEnum
 
 from dwd.base.crdt.clock import Vector

@@ -3,8 +3,6 @@
 The table `drafts` is not defined here. It is created together with the other tables that store object versions.
 """
 
-from __future__ import annotations
-
 from dwd.meta.core.tx import Tx, has_table
 
 _STATEMENTS = (

@@ -6,8 +6,6 @@ Invariants:
   until that region has applied this ballot or a later one.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 

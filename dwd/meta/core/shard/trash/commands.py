@@ -3,8 +3,6 @@
 `created` is always `BucketRow.created`. It tells apart the buckets that have had one name.
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
 
 from dwd.base.frozen import fast_dataclass, frozen

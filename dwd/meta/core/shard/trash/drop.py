@@ -1,7 +1,5 @@
 """Permanently drops entries of the trash, and releases their data."""
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Iterator
 from operator import attrgetter

@@ -4,8 +4,6 @@ Invariant: every entry holds one reference to its blocks or manifest. Inline dat
 changelog each delete it only if the other does not use it.
 """
 
-from __future__ import annotations
-
 from dwd.base import gates
 from dwd.base.blocks import is_remote_tier_profile
 from dwd.base.ids import BlockId

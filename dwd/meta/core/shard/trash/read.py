@@ -1,7 +1,5 @@
 """Answers the queries of a shard's trash."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from functools import partial

@@ -1,7 +1,5 @@
 """Makes new versions from entries of the trash, by sharing their data."""
 
-from __future__ import annotations
-
 from dwd.base.ids import Stamp
 from dwd.base.versions import Versioning
 from dwd.meta.core.shard import objects, versions

@@ -1,7 +1,5 @@
 """Defines the tables of the trash, and the migrations that create them."""
 
-from __future__ import annotations
-
 from dwd.base import gates
 from dwd.base.migrations import Scope
 from dwd.meta.core.migrations.migration import Migration

@@ -1,7 +1,5 @@
 """Holds what the trash knows of the current command, and the changes to its totals until the batch ends."""
 
-from __future__ import annotations
-
 from collections import Counter
 from enum import StrEnum
 

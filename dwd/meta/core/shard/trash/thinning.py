@@ -5,8 +5,6 @@ Invariants:
 * the state before a writer's first change stays, for the first WRITERS_MAX writers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Sequence
 
 WRITERS_MAX = 64

@@ -1,7 +1,5 @@
 """Answers the queries for the usage of buckets, from counters, and of folders, by a scan."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from typing import LiteralString
 

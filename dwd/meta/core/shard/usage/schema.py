@@ -6,8 +6,6 @@ backfill tell which rows it has counted.
 Invariant: the totals omit the sibling's rows that a shard still has after a split.
 """
 
-from __future__ import annotations
-
 from typing import LiteralString
 
 from dwd.base import gates

@@ -6,8 +6,6 @@ This module does not interpret the entries. Each entry is passed as a list of bu
 send large buffers without copying them.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Sequence
 

@@ -10,8 +10,6 @@ The stream ends with a protocol error if the peer answers a request that was nev
 requested. A late or duplicate response is dropped.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from enum import Enum

@@ -6,8 +6,6 @@ Invariants:
   for each other priority.
 """
 
-from __future__ import annotations
-
 from collections import deque
 
 PURPOSES = 3

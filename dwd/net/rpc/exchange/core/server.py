@@ -12,8 +12,6 @@ Invariants:
 The stream ends with a protocol error if the peer reuses the correlation id of a running request.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The ClusterSettings service on nodes with real metadata. Nodes call each other's servicers directly."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """A certificate is stored only if S3 can serve it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from types import SimpleNamespace
 

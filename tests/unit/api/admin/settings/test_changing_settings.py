@@ -1,7 +1,5 @@
 """Operators change, explain and roll back settings, on nodes with real metadata."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable
 from importlib import import_module

@@ -1,7 +1,5 @@
 """No setting is stored while a release that ignores it may run."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from unittest.mock import AsyncMock

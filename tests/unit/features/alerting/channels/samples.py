@@ -1,7 +1,5 @@
 """Notifications, and channels that lead to the stand-ins."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

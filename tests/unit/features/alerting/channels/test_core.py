@@ -1,7 +1,5 @@
 """What channels decide without I/O: checks, routing, cuts, and the meaning of answers."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from fnmatch import fnmatchcase
 from itertools import product

@@ -1,7 +1,5 @@
 """E-mail, against a real SMTP server."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from dataclasses import replace

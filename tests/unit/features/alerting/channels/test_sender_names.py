@@ -1,7 +1,5 @@
 """Two regions whose clusters have one name can be told apart in a channel that they share."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from dwd.features.alerting.api.channels import make_test_alert

@@ -1,7 +1,5 @@
 """The store of channels on real metadata, with the sender and the heartbeat that read it."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Every channel that goes by HTTP, against a server that plays its vendor."""
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Iterator

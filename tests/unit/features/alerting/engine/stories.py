@@ -1,7 +1,5 @@
 """Runs a test against nodes with the real engine, in virtual time."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 from dwd.features.alerting.core.matchers import parse_matchers

@@ -1,7 +1,5 @@
 """Whether a node counts control as led."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

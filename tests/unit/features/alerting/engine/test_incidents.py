@@ -1,7 +1,5 @@
 """Who is told of alerts, when, and in how many messages."""
 
-from __future__ import annotations
-
 from asyncio import sleep
 from dataclasses import replace
 from unittest.mock import patch

@@ -1,7 +1,5 @@
 """Alerts of one group that keep coming for hours."""
 
-from __future__ import annotations
-
 from dwd.base.work import run_to_completion
 from dwd.features.alerting.channels.core.channel import Channel, Kind
 from dwd.features.alerting.channels.core.notification import Action, Delivered

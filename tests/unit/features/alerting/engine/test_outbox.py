@@ -1,7 +1,5 @@
 """Deliveries are tried until they arrive or are given up, and the loss of the quorum goes around the outbox."""
 
-from __future__ import annotations
-
 from asyncio import sleep
 from collections.abc import Sequence
 from dataclasses import replace

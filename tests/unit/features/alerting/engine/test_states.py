@@ -1,7 +1,5 @@
 """An alert goes through its states, whatever clocks and operators do."""
 
-from __future__ import annotations
-
 from asyncio import sleep
 from types import SimpleNamespace
 from unittest.mock import patch

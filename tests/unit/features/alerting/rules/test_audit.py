@@ -1,7 +1,5 @@
 """The rules about the audit trail, each fired and resolved by its source."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

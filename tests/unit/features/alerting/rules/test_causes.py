@@ -3,8 +3,6 @@
 The rules are as shipped: their waits pass on a manual clock. All others are in tests/integration/test_alert_rules.py.
 """
 
-from __future__ import annotations
-
 import threading
 from contextlib import ExitStack
 from functools import partial

@@ -1,7 +1,5 @@
 """What each kind of condition finds, and that missing numbers never clear an alert."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """What the leader of control reports of things that it has not seen itself."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Prometheus accepts the rules, and one of each kind of condition fires there when it does in the cluster."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from pathlib import Path

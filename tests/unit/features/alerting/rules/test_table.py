@@ -1,7 +1,5 @@
 """The table of rules fits the metrics, the verbs and the pages that exist, and each rule has its proof."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A request that changes a bucket commits a copy of its audit record with the change, and does not wait for the log."""
 
-from __future__ import annotations
-
 from contextlib import asynccontextmanager
 from unittest.mock import patch
 

@@ -1,7 +1,5 @@
 """The bytes of acts, records and roots never change, and no field is outside them."""
 
-from __future__ import annotations
-
 from dataclasses import fields, replace
 from hashlib import sha256
 

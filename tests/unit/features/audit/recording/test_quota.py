@@ -1,7 +1,5 @@
 """A trail that is short of space refuses what it would have to record, and nothing else."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

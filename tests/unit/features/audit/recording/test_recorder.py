@@ -1,7 +1,5 @@
 """The recorder in virtual time, before the real state machine: every act arrives once and in order, or is counted."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator

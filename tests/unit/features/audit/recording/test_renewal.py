@@ -1,7 +1,5 @@
 """The trail gets a new key, and begins again after all its replicas were lost."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

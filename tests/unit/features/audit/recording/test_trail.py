@@ -1,7 +1,5 @@
 """The trail over real groups: what is recorded on any node is read on any node, and no edited row is."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """Each kind of anchor against its real counterpart, and what happens while one is away."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """What each format of an export holds."""
 
-from __future__ import annotations
-
 import csv
 import io
 import json

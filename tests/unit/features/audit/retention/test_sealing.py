@@ -1,7 +1,5 @@
 """Sealed segments: when they are made, how they are locked, when the hot records go, and that nobody notices."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Whatever is done to an export or a proof, the verifier finds it and names it."""
 
-from __future__ import annotations
-
 import importlib.util
 import json
 import os

@@ -1,7 +1,5 @@
 """The port and the message size of a sink for which none was given."""
 
-from __future__ import annotations
-
 import socket
 from dataclasses import replace
 

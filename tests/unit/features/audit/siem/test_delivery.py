@@ -1,7 +1,5 @@
 """One attempt to send, against local servers that behave and misbehave."""
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import fields, replace
@@ -152,7 +150,7 @@ async def test_events_count_as_taken_when_splunk_is_nearly_full(code: int) -> No
 @pytest.mark.parametrize("size", [2_048, 8_000, 64_000])
 def test_syslog_message_fits_when_every_text_is_huge(kind: SinkKind, size: int) -> None:
     trail = MemoryAuditLog()
-    trail.note(replace(act(1), **{one.name: "😀=" * 3_000 for one in fields(AuditEvent) if one.type == "str"}))
+    trail.note(replace(act(1), **{one.name: "😀=" * 3_000 for one in fields(AuditEvent) if one.type is str}))
     message = syslog.encode_frames(sink_at(kind, "", message_bytes_max=size), trail.records, "prod").partition(b" ")[2]
     assert size / 2 < len(message) <= size
     assert trail.records[0].hash.hex().encode() in message

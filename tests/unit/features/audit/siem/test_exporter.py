@@ -1,7 +1,5 @@
 """The courier between a trail in memory, real records of control, and local sinks."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Backups and the archive, judged by a record of what clients were told."""
 
-from __future__ import annotations
-
 import asyncio
 import random  # noqa: TID251 - seeded, in a test
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Backups follow the control state by reading what changed, and reach the same result as by reading all of it."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

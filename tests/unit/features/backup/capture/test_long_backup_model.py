@@ -1,7 +1,5 @@
 """A backup equals the store at its cut, whatever happens between its steps."""
 
-from __future__ import annotations
-
 import asyncio
 import random  # noqa: TID251 - seeded, in a test
 from collections import Counter

@@ -1,7 +1,5 @@
 """A long backup holds back little, lets prunes run, keeps its work, and uses the other nodes."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """A backup gives way only where that helps clients. Time is simulated."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """A node with the repository `r` and the policy `p`, which takes real backups."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import AsyncIterator
 from pathlib import Path

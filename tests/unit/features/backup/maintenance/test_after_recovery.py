@@ -1,7 +1,5 @@
 """After the recovery of a lost quorum, backups may hold changes that the shards have lost."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Splits and merges open no gap in a continuous backup, and its archive does not grow for ever."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from types import SimpleNamespace

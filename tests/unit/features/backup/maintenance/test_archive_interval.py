@@ -1,7 +1,5 @@
 """When a continuous policy archives, and which requests that takes. The archiver's clock is advanced by the test."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from types import SimpleNamespace
 

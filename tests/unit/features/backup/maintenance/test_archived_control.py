@@ -1,7 +1,5 @@
 """The archive of a store with many users holds only the users that changed, and restores every state all the same."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.base.errors import Corrupt, Unavailable

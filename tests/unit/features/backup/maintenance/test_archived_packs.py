@@ -1,7 +1,5 @@
 """Packs that a lifecycle rule has moved to an archive storage class are listed, but cannot be read."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.base.errors import Conflict, Corrupt

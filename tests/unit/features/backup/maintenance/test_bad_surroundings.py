@@ -1,7 +1,5 @@
 """Targets that lie or vanish, clocks that jump, and shipments that take long cost nothing that is needed."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Backups, the archive and prunes on an S3 server whose requests fail before, after or long before they take effect."""
 
-from __future__ import annotations
-
 import hashlib
 import random  # noqa: TID251 - seeded, in a test
 

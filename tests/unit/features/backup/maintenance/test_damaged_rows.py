@@ -1,7 +1,5 @@
 """A row that no key opens costs a backup that one version."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

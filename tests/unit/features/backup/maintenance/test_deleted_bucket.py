@@ -1,7 +1,5 @@
 """The key of a deleted bucket stays until the archive has its versions, and no longer."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A repository is read as of a time, and that is offered only if it helps."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

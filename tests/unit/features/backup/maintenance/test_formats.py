@@ -1,7 +1,5 @@
 """A cluster writes format 2, and its jobs look after the files of both formats."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
 from typing import Any

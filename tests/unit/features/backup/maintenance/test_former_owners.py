@@ -1,7 +1,5 @@
 """Uploads of a repository's former owner arrive after its successor has pruned."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """A full target is pruned without free room, and runs get going again by themselves."""
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """An object has the name of one of the repository's folders."""
 
-from __future__ import annotations
-
 from unittest.mock import AsyncMock
 
 import pytest

@@ -1,7 +1,5 @@
 """Status, flush and doctor rest on what the target holds now, and turn green only for a reason."""
 
-from __future__ import annotations
-
 import shutil
 import threading
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """A legal hold reaches the target's object lock, and a release lifts only what no other hold needs."""
 
-from __future__ import annotations
-
 from typing import Any
 from unittest.mock import AsyncMock
 

@@ -1,7 +1,5 @@
 """A prune never leaves a backup or a window that cannot be restored."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Repositories are added, attached and removed."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

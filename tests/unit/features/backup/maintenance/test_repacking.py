@@ -1,7 +1,5 @@
 """Runs take what they need out of packs that are mostly dead, so that a prune can delete those."""
 
-from __future__ import annotations
-
 import os
 from typing import Any
 

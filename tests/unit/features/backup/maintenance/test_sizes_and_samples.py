@@ -1,7 +1,5 @@
 """The default verification compares every size, and reads the content in turns. Backups inherit no such damage."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The verbs of dwctl that need no cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Callable

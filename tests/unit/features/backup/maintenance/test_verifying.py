@@ -1,7 +1,5 @@
 """Verification names what is wrong, and later runs do not inherit it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any

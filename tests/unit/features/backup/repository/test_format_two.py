@@ -3,8 +3,6 @@
 Runs and branches are tiny here, so that a few hundred versions make a tree with all its levels.
 """
 
-from __future__ import annotations
-
 import hashlib
 import random  # noqa: TID251 - contents, not decisions of the daemon
 from collections import Counter

@@ -3,8 +3,6 @@
 `write_sample` made it. It is never written anew: a new format gets a directory of its own.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """A file has one content for ever, also where the server has no conditional writes and requests arrive late."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import itertools

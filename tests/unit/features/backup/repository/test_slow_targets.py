@@ -1,7 +1,5 @@
 """A file may take any time to cross a slow link."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from unittest.mock import AsyncMock, Mock

@@ -1,7 +1,5 @@
 """A repository gives back exactly the states that were written to it."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import fields, replace
 

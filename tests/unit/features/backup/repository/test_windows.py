@@ -1,7 +1,5 @@
 """Several requests to a repository are in flight, and a failed upload loses no blob."""
 
-from __future__ import annotations
-
 import asyncio
 from unittest.mock import AsyncMock
 

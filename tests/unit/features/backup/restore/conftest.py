@@ -1,7 +1,5 @@
 """A cluster with a bucket and a repository, and a second cluster that can read that repository."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 

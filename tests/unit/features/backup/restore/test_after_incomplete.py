@@ -1,7 +1,5 @@
 """Making up for a damaged repository harms no live object, and clears the status only if it has made up for it."""
 
-from __future__ import annotations
-
 import os
 import shutil
 

@@ -1,7 +1,5 @@
 """A restore repairs what cannot be read, and one that is started again revives nothing that clients deleted."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
 from unittest.mock import AsyncMock

@@ -1,7 +1,5 @@
 """What a restore places in a shared bucket reaches the other regions."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from dwd.base.ids import JobId

@@ -1,7 +1,5 @@
 """Shards are split and merged under backups, restores and the plans of jobs."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

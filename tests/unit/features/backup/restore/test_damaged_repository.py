@@ -1,7 +1,5 @@
 """A restore goes on past damage in its repository, looks elsewhere for what is damaged, and lists the rest."""
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

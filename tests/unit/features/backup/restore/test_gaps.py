@@ -1,7 +1,5 @@
 """While a bucket lacks objects because of a restore, a listing or a "not found" is right, or it fails."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import shutil

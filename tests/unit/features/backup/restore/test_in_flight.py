@@ -1,7 +1,5 @@
 """A restore keeps a window of reads in flight."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.features.backup.restore import instant, version_writer

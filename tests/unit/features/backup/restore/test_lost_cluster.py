@@ -1,7 +1,5 @@
 """A restored cluster is the cluster that was lost, and says how far it is from that."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Blocks move or vanish under a backup, and one archive gives way to the next."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from typing import Any

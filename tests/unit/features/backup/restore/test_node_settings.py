@@ -1,7 +1,5 @@
 """A restore brings back node settings, but does not change those that the new cluster's clients use."""
 
-from __future__ import annotations
-
 import datetime as dt
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """No region shows a part of a bucket as whole while one restores it, and a backup has every strong write."""
 
-from __future__ import annotations
-
 import os
 from contextlib import AsyncExitStack
 from dataclasses import replace

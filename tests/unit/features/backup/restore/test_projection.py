@@ -1,7 +1,5 @@
 """A plan projects the time of a restore, and says what the figure rests on."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """A backup may hold a setting that this release no longer has."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Real backups come back through the job: exactly, beside, over, and while clients write."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A sample is spread, has its stated size, repeats from its seed, and reads little else."""
 
-from __future__ import annotations
-
 import os
 from bisect import bisect_right
 from collections import Counter

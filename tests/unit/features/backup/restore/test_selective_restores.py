@@ -1,7 +1,5 @@
 """A restore with a list takes just those versions, and names those that the backup lacks."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

@@ -1,7 +1,5 @@
 """Small objects are restored and read back in bulk, and no step reads a whole backup before it reports."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

@@ -1,7 +1,5 @@
 """What other nodes find missing reaches a restore's counts and its list exactly once, also after a resume."""
 
-from __future__ import annotations
-
 import hashlib
 import shutil
 from dataclasses import replace

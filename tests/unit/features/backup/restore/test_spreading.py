@@ -1,7 +1,5 @@
 """A restore spreads over the nodes, resumes where it stopped, obeys its limit, and takes named buckets first."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 

@@ -1,7 +1,5 @@
 """A restore never changes the meaning of a policy, whether saved or already here."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.base.errors import SafetyRefused

@@ -1,7 +1,5 @@
 """A restore that has placed only a part breaks no lock, and shows no older version as the current one."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import AsyncExitStack
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The real object service with a screen, over a shelf of blocks."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Card numbers: what counts as one, in a stream cut anywhere, and where they are masked."""
 
-from __future__ import annotations
-
 import io
 import json
 import logging

@@ -1,7 +1,5 @@
 """The self-tests of classes and cryptography: each finds its refusal, and notices when there is none."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

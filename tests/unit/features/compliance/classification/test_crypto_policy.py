@@ -1,7 +1,5 @@
 """dwd uses no primitive outside its policy on cryptography, and FIPS mode takes nothing on trust."""
 
-from __future__ import annotations
-
 import re
 import ssl
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The job of disposal: what goes, and whether its certificate tells the truth."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace

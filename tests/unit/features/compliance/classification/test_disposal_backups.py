@@ -1,7 +1,5 @@
 """What a certificate of disposal says about backups."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from dwd.base.ids import stamp_from_unix_ms

@@ -1,7 +1,5 @@
 """Whatever happens to the runner of a disposal over two shards, the bytes go and the certificate is the same."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Retention and legal holds by class, on every path that deletes; and how a class may be lowered."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Labels, retentions and holds outlive their bucket, a restore, and the upgrade from version 18."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from unittest.mock import AsyncMock
 

@@ -1,7 +1,5 @@
 """A new protection names the regions in which it may not be in force yet."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 from typing import Any

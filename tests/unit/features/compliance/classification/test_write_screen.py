@@ -1,7 +1,5 @@
 """What writes are refused for, by every way into a bucket, and what the detectors propose."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

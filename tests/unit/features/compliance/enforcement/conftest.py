@@ -1,7 +1,5 @@
 """One node in this process, with real metadata and objects, the enforcer, and a clock that tests move."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import replace
 from pathlib import Path

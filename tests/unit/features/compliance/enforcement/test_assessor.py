@@ -1,7 +1,5 @@
 """The state of a check follows from its probe and its self-test, and the ledger keeps how it went."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.base.errors import Unavailable

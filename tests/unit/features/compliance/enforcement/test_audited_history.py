@@ -1,7 +1,5 @@
 """Reports compare the stored history of checks with the audit log."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Disabling the named key of held data is allowed, destroys nothing, and is not silent."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from dwd.api.admin.keys import create_named_key

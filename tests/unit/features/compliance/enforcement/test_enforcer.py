@@ -1,7 +1,5 @@
 """What the enforcer refuses to clients of a guarded bucket."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.base.formats.compliance import CheckId, Framework, Scope

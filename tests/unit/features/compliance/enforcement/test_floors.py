@@ -1,7 +1,5 @@
 """What frameworks demand of other settings."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.api.plugins.registry import CATALOGUE

@@ -1,7 +1,5 @@
 """Holders of keys, grants, and emergency access."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

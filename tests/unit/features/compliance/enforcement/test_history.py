@@ -1,7 +1,5 @@
 """Spans cover a period without holes, and show the worst of all scopes."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

@@ -1,7 +1,5 @@
 """The side doors of a guarded bucket, and the protections that cannot be taken away."""
 
-from __future__ import annotations
-
 from functools import partial
 from types import SimpleNamespace
 from typing import Any

@@ -1,7 +1,5 @@
 """One-time codes. `Clinic.restart` stands for a restarted node, and for another node."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 from unittest.mock import AsyncMock

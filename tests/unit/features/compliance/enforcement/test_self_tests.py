@@ -1,7 +1,5 @@
 """Self-tests go through a real S3 listener: they pass while it refuses, and say so when it does not."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 import ssl

@@ -1,7 +1,5 @@
 """Automatic logoff."""
 
-from __future__ import annotations
-
 import math
 
 from dwd.base.formats.compliance import CheckId

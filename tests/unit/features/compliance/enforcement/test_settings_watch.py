@@ -1,7 +1,5 @@
 """Settings that were changed by hand are found."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from dwd.base.ids import CONTROL_GROUP, NodeId

@@ -1,7 +1,5 @@
 """Compliance is loaded at its first use, and protects from that moment on."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import ExitStack
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """A real control in this process, with a clock of its own for what is due."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 

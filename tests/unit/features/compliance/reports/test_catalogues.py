@@ -1,7 +1,5 @@
 """The catalogues are whole, and everything that they name exists."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections import Counter

@@ -1,7 +1,5 @@
 """Incidents on a real control."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Evidence packages: written as a stream, and verified against whatever is done to them."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import struct

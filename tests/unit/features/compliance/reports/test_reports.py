@@ -1,7 +1,5 @@
 """What reports make of the history of checks, and how their files show it."""
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import asdict, replace

@@ -1,7 +1,5 @@
 """Access reviews on a real control, which begins with the operator `operator` and the user `u`."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from functools import partial

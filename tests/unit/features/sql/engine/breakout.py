@@ -3,8 +3,6 @@
 `python -m tests.unit.features.sql.engine.breakout` prints a line of JSON for each way in which a daemon may be run.
 """
 
-from __future__ import annotations
-
 import ctypes
 import json
 import os

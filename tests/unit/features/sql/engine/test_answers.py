@@ -1,7 +1,5 @@
 """What real workers answer: modes, encodings at their edges, and errors."""
 
-from __future__ import annotations
-
 import csv
 import datetime as dt
 import io

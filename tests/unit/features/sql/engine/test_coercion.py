@@ -1,7 +1,5 @@
 """A parameter keeps its value, whatever type its context has."""
 
-from __future__ import annotations
-
 from decimal import Decimal
 
 import pytest

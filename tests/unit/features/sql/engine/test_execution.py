@@ -1,7 +1,5 @@
 """The daemon against a worker that was taken over. The test plays the worker, frame by frame."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Real workers are held to their limits, and leave nothing behind however they end."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

@@ -1,7 +1,5 @@
 """With the grammar out of the way, DuckDB refuses. With DuckDB out of the way, the kernel does."""
 
-from __future__ import annotations
-
 import json
 import platform
 import subprocess

@@ -1,7 +1,5 @@
 """What a query spills is encrypted, and comes back as it was."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Workers inherit nothing from the template that must be their own."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The files of queries over the real object service, with a seam that remembers."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Files as PostgreSQL's drivers ask for them, and the advice that an error about a file gives."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

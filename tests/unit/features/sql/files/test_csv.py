@@ -1,7 +1,5 @@
 """CSV as people and programs save it gives the rows of the clean file, or an error with the option that settles it."""
 
-from __future__ import annotations
-
 import csv
 import datetime as dt
 import gzip

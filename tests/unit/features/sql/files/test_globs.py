@@ -1,7 +1,5 @@
 """Patterns of files, and the formats that keys tell."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Finding and reading the files of a query: rights, records, pinned versions, bounds and yielding."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """`read(...)` and views in a real worker: formats, options, odd keys, and how few bytes Parquet needs."""
 
-from __future__ import annotations
-
 import gzip
 import hashlib
 import io

@@ -1,7 +1,5 @@
 """No value changes and no column is lost when JSON documents, or the files of a pattern, differ from each other."""
 
-from __future__ import annotations
-
 import datetime as dt
 import json
 from decimal import Decimal

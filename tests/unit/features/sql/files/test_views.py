@@ -1,7 +1,5 @@
 """Keeping views, and who sees which."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """What the guard lets through, what it refuses, and what it says of both."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A query gives the same columns, types and rows through the guard as in plain DuckDB."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Every function of DuckDB that could do more than compute has been judged. A new DuckDB fails here until it is."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

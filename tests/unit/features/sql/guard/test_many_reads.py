@@ -1,7 +1,5 @@
 """The limit on calls of read() counts those that the caller has written."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.base.errors import DwError

@@ -1,7 +1,5 @@
 """What the pages for users say of the language is true."""
 
-from __future__ import annotations
-
 import re
 
 from dwd.features.sql.core.catalogue import Catalogue, Table

@@ -1,7 +1,5 @@
 """The guard stands in the way of every statement that a real worker runs."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.base.errors import DwError

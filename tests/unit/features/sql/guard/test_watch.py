@@ -1,7 +1,5 @@
 """The injection watch. `make sql-guard` measures it on the whole corpora; here a part of each must hold."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Strangers cannot keep more threads busy with deriving keys than the limit allows."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from types import SimpleNamespace

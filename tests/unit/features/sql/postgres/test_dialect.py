@@ -1,7 +1,5 @@
 """PostgreSQL's dialect and catalogue, through a real worker."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """What drivers need of a real worker: the types of parameters, COPY, and the session's time zone."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.base.errors import DwError

@@ -1,7 +1,5 @@
 """Quotients and averages agree with exact arithmetic to 14 digits, and values that are equal on paper tie."""
 
-from __future__ import annotations
-
 import math
 import statistics
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Rows of a real worker in both formats. The expected bytes are those that PostgreSQL's manual describes."""
 
-from __future__ import annotations
-
 import datetime as dt
 import struct
 import uuid

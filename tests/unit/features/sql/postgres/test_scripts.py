@@ -1,7 +1,5 @@
 """Texts of several statements: the purpose, the injection watch, and cursors across errors."""
 
-from __future__ import annotations
-
 import pytest
 
 from dwd.features.sql.guard.watch import detect_injections

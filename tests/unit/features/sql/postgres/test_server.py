@@ -1,7 +1,5 @@
 """The door on real sockets, over a twin of the queries: TLS, signing in, cancelling, and clients that misbehave."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import ssl

@@ -1,7 +1,5 @@
 """The session's state machine, without sockets: messages in, messages out."""
 
-from __future__ import annotations
-
 import datetime as dt
 import struct
 from decimal import Decimal

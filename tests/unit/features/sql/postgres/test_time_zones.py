@@ -1,7 +1,5 @@
 """Arithmetic in a session whose time zone has daylight saving time."""
 
-from __future__ import annotations
-
 from tests.support.fakes.sql_worker import Sql
 from tests.support.features.postgres import ask
 

@@ -1,7 +1,5 @@
 """A sample of PostgreSQL's answers. tests/integration/test_sql_postgres_answers.py compares with a real server."""
 
-from __future__ import annotations
-
 from decimal import Decimal
 from typing import Any
 

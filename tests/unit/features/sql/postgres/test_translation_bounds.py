@@ -1,7 +1,5 @@
 """The translation binds only what the guard has checked, and its work grows linearly with the query."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from unittest.mock import Mock
 

@@ -1,7 +1,5 @@
 """The daemon collects garbage in full only rarely. So no rows may hang in a cycle, however a query ends."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The steps of a query between its door and the engine, in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Coroutine

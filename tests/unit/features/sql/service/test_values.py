@@ -1,7 +1,5 @@
 """Shapes, typed values and the bounds of penalties."""
 
-from __future__ import annotations
-
 import datetime as dt
 from decimal import Decimal
 

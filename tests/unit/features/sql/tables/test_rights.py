@@ -1,7 +1,5 @@
 """What scans give to whom, over the real object service and seam. The requests are those of a hostile worker."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The tables whose rows lie on each node: none is lost or doubled between pages, and none is missing in silence."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Iterable
 from contextlib import closing

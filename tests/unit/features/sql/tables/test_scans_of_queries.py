@@ -1,7 +1,5 @@
 """What is pushed down, and that rows arrive as they were. tests/property/features/sql proves that it is sound."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -3,8 +3,6 @@
 Source: Kubernetes, "API Conventions", under "Response Status Kind".
 """
 
-from __future__ import annotations
-
 import ssl
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Who founds the cluster, and who must not."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

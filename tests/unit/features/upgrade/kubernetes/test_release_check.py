@@ -1,7 +1,5 @@
 """Asking a release through an ephemeral container."""
 
-from __future__ import annotations
-
 import pytest
 from typer.testing import CliRunner
 

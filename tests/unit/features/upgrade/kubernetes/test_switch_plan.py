@@ -1,7 +1,5 @@
 """What a switch asks of the StatefulSet. tests/kubernetes shows that the real controller then does what is meant."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

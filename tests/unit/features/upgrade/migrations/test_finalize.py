@@ -1,7 +1,5 @@
 """The job that finalises, and the way back after it."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 from typing import Any

@@ -1,7 +1,5 @@
 """Migrations on real consensus and real databases: rehearsals, and the logs that the way back leaves."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any

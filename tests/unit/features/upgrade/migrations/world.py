@@ -1,7 +1,5 @@
 """A cluster in memory whose nodes run a later binary, with the job that finalises and one that only goes back."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any

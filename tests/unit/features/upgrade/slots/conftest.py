@@ -1,7 +1,5 @@
 """A release directory whose slots hold scripted daemons."""
 
-from __future__ import annotations
-
 import json
 import sys
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Artefacts and the shelf, through the commands. The wheels are tiny, and the environments are real."""
 
-from __future__ import annotations
-
 import errno
 import io
 import json

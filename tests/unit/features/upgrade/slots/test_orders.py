@@ -1,7 +1,5 @@
 """A whole supervisor as `dwd slot run` builds it, called over mutual TLS as an upgrade calls it."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -1,7 +1,5 @@
 """The supervisor, with real child processes that follow a script."""
 
-from __future__ import annotations
-
 import asyncio
 import fcntl
 import os

@@ -3,8 +3,6 @@
 Source: Discord, "Execute Webhook", "Embed Limits" and "Allowed Mentions Object".
 """
 
-from __future__ import annotations
-
 from urllib.parse import parse_qsl, urlencode, urlsplit
 
 from dwd.features.alerting.channels.core import message_text

@@ -3,8 +3,6 @@
 Source: RFC 5322, 3.6.4 (identification fields); RFC 3834 (automatic messages).
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from datetime import UTC, datetime

@@ -7,8 +7,6 @@ team or schedule that does not exist.
 Source: Atlassian, "Alert API" and "Heartbeat API" of OpsGenie.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from urllib.parse import quote

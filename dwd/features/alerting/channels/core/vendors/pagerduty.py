@@ -5,8 +5,6 @@ An alert becomes an event under its dedup key. A plain message becomes a change 
 Source: PagerDuty, "Events API v2" and its OpenAPI document.
 """
 
-from __future__ import annotations
-
 import hashlib
 
 from dwd.base.units import format_instant

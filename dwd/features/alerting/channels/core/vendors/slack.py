@@ -5,8 +5,6 @@ All text is sent as plain text, so a user-chosen name cannot mention a channel o
 Source: Slack, "Sending messages using incoming webhooks", "Formatting message text" and the Block Kit reference.
 """
 
-from __future__ import annotations
-
 from dwd.features.alerting.channels.core import message_text
 from dwd.features.alerting.channels.core.channel import Secrets
 from dwd.features.alerting.channels.core.exchange import Request, encode_json

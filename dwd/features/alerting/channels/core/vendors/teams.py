@@ -3,8 +3,6 @@
 Source: Microsoft, "Create incoming webhooks with Workflows" and the schema of Adaptive Cards 1.4.
 """
 
-from __future__ import annotations
-
 from dwd.features.alerting.channels.core import message_text
 from dwd.features.alerting.channels.core.channel import Secrets
 from dwd.features.alerting.channels.core.exchange import Answer, Request, encode_json

@@ -8,8 +8,6 @@ Each request has these headers. The signature is sent only if the channel has a 
 Hazard: receivers parse the JSON body. Fields may be added to it, but never changed or removed.
 """
 
-from __future__ import annotations
-
 import base64
 import hmac
 from urllib.parse import quote

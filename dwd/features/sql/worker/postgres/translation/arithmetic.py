@@ -4,8 +4,6 @@ Float arithmetic is checked, so that it fails on overflow or underflow. A chain 
 checked once as a whole, not after each operator.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import LiteralString

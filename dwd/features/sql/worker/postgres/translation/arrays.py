@@ -1,7 +1,5 @@
 """Translates PostgreSQL's array operators and functions into DuckDB expressions that give the same results."""
 
-from __future__ import annotations
-
 from typing import LiteralString
 
 from dwd.features.sql.guard.checked import Node

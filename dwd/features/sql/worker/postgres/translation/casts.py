@@ -3,8 +3,6 @@
 Two kinds of cast keep DuckDB's behavior: TRY_CAST, and casts to type names that only DuckDB has.
 """
 
-from __future__ import annotations
-
 import re
 from decimal import Decimal
 from typing import LiteralString

@@ -1,7 +1,5 @@
 """Names and formats columns as PostgreSQL does, in query results, VALUES lists and table functions."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from dwd.features.sql.guard.checked import Node

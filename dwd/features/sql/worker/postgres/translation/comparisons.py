@@ -1,7 +1,5 @@
 """Translates comparisons of rows, `real`, `char(n)` and `jsonb`, so that DuckDB gives PostgreSQL's results."""
 
-from __future__ import annotations
-
 from typing import LiteralString
 
 from dwd.features.sql.guard.checked import Node

@@ -3,8 +3,6 @@
 A translation rule is a function that rewrites one PostgreSQL expression, so that DuckDB computes the same result.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from functools import cached_property

@@ -7,8 +7,6 @@ its numbers are temporarily replaced by strings that begin with NUL. These canno
 PostgreSQL never extracts a string that contains NUL.
 """
 
-from __future__ import annotations
-
 from functools import partial, reduce
 from typing import LiteralString
 

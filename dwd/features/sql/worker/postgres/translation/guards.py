@@ -5,8 +5,6 @@ can therefore fail on a row that should never reach it. A *guard* is a condition
 needed, such as a WHEN clause. This module copies each guard to where it also filters the join.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import replace

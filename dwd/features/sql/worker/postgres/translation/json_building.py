@@ -3,8 +3,6 @@
 The JSON is concatenated as text, so that its spacing and digits match PostgreSQL's.
 """
 
-from __future__ import annotations
-
 from typing import LiteralString
 
 from dwd.features.sql.core.errors import Failure

@@ -1,7 +1,5 @@
 """Parses literals and text parameters into typed values by PostgreSQL's rules."""
 
-from __future__ import annotations
-
 import json
 import re
 from decimal import Decimal

@@ -3,8 +3,6 @@
 The macros keep the translated query short. They use lambdas so that each argument is evaluated once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import LiteralString
 

@@ -1,7 +1,5 @@
 """Translates LIKE, SIMILAR TO and regular expressions, which DuckDB matches with RE2."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from itertools import accumulate, islice, product

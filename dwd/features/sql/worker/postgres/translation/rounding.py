@@ -5,8 +5,6 @@ floating-point error. Values are not rounded inside arithmetic or when a subquer
 still 1. A division by a power of ten has no error to hide, and keeps all its digits.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 

@@ -4,8 +4,6 @@ In PostgreSQL, the keys of a USING join come first, and column names may repeat.
 columns is a quotient or an average. That column can then be rounded to hide DuckDB's floating-point error.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Translates PostgreSQL's functions on strings and byte strings into DuckDB expressions with the same results."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from typing import LiteralString

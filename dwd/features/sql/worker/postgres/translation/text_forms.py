@@ -3,8 +3,6 @@
 They are used for casts to text, and for functions such as concat() that accept any type.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from decimal import Decimal
 from typing import LiteralString

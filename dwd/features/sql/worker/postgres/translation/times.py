@@ -1,7 +1,5 @@
 """Translates PostgreSQL's date, time and time zone functions into DuckDB expressions with the same results."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import LiteralString

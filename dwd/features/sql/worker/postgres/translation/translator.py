@@ -6,8 +6,6 @@ ensure that it names only tables and functions that the query may use.
 Invariant: a parameter's value, and every value derived from it, stays a parameter and never becomes SQL text.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
