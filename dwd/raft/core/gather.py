@@ -50,20 +50,20 @@ def take_effects(state: State) -> Effects:
         hard_state=_take_hard_state(state, has_entries=bool(entries)),
         entries=entries,
         snapshot=outbox.snapshot,
-        messages_now=tuple(outbox.now),
-        messages_durable=tuple(outbox.durable),
+        messages_now=_drain(outbox.now),
+        messages_durable=_drain(outbox.durable),
         committed=take_entries_to_apply(state),
-        accepted=tuple(outbox.accepted),
-        refused=tuple(outbox.refused),
-        reads=tuple(outbox.reads),
-        reads_refused=tuple(outbox.reads_refused),
-        fetches=tuple(outbox.fetches),
+        accepted=_drain(outbox.accepted),
+        refused=_drain(outbox.refused),
+        reads=_drain(outbox.reads),
+        reads_refused=_drain(outbox.reads_refused),
+        fetches=_drain(outbox.fetches),
         offer=outbox.offer,
         soft_state=soft_state,
         tail_confirmed=outbox.tail_confirmed,
-        dropped=_list_dropped(outbox) if outbox.dropped else (),
+        dropped=_drain_dropped(outbox),
     )
-    outbox.clear_taken()
+    outbox.snapshot, outbox.offer, outbox.tail_confirmed = None, None, False
     if effects.must_persist():
         outbox.writes.append(
             PendingWrite(write=effects.write, term=state.term, last=state.log.last_index, held=outbox.held)
@@ -72,8 +72,20 @@ def take_effects(state: State) -> Effects:
     return effects
 
 
-def _list_dropped(outbox: Outbox) -> tuple[Dropped, ...]:
-    return tuple(Dropped(refusal=refusal, source=source, count=n) for (refusal, source), n in outbox.dropped.items())
+def _drain[T](items: list[T]) -> tuple[T, ...]:
+    if not items:
+        return ()
+    drained = tuple(items)
+    items.clear()
+    return drained
+
+
+def _drain_dropped(outbox: Outbox) -> tuple[Dropped, ...]:
+    if not outbox.dropped:
+        return ()
+    dropped = tuple(Dropped(refusal=refusal, source=source, count=n) for (refusal, source), n in outbox.dropped.items())
+    outbox.dropped.clear()
+    return dropped
 
 
 def _take_hard_state(state: State, *, has_entries: bool) -> HardState | None:

@@ -70,12 +70,6 @@ class Outbox:
             or self.dropped
         )
 
-    def clear_taken(self) -> None:
-        """Forgets the output that `Effects` now carries."""
-        self.now, self.durable, self.accepted, self.refused = [], [], [], []
-        self.reads, self.reads_refused, self.fetches, self.dropped = [], [], [], {}
-        self.snapshot, self.offer, self.tail_confirmed = None, None, False
-
     def count_dropped(self, refusal: Refusal, source: ReplicaId) -> None:
         """Counts a dropped message. Senders beyond DROPPED_MAX share one counter."""
         key = (refusal, source)

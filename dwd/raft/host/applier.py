@@ -154,11 +154,9 @@ class Applier:
 
     def _schedule_batch(self) -> None:
         """Starts a batch now, or after the batching delay."""
-        if not self._queue:
-            return
         if self._soon or len(self._queue) >= GATHER_ENTRIES or (self._is_costly and self._is_costly()):
             self._start_batch()
-        elif self._gathering is None:
+        elif self._queue and self._gathering is None:
             wait = self._batch_began + self._gather_seconds - self._clock.monotonic()
             if wait <= 0:
                 self._start_batch()
