@@ -193,8 +193,8 @@ class Host(HostView):
         self._transfers.adopt_partial_downloads()
         await self._lifecycle.recover()
         await self._transport.start(PeerHandler(self._engine, self._copies, self._lifecycle))
+        _ = self._tasks.spawn(self._engine.run_ticks(), name="ticks")  # raises if `stop` was called meanwhile
         self._engine.start(self._persister)
-        _ = self._tasks.spawn(self._engine.run_ticks(), name="ticks")
         if self._probe is not None:
             _ = self._tasks.spawn(self._probe.run(), name="clocks")
 

@@ -3,12 +3,15 @@
 import asyncio
 import inspect
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
 from dwd.base.errors import OutcomeUnknown, StorageFailed, Unavailable
 from dwd.base.ids import GroupId, ReplicaId
+from dwd.raft.host.engine import Engine
 from dwd.raft.transport import Absence
+from tests.support.fakes.memory_transport import MemoryTransport
 from tests.support.fakes.raft_cluster import GROUP, TestCluster, soon
 from tests.support.fakes.waiting import until
 
@@ -43,6 +46,34 @@ async def test_another_node_leads_when_the_leaders_replica_breaks(tmp_path: Path
         leader = await cluster.leader(other_than=broken)
         await leader.host.propose(GROUP, b"c=1", deadline=soon())
         await until(lambda: leader.host.missing(GROUP) == {broken.id: Absence.QUARANTINED}, "the leader to be told")
+
+
+async def test_node_must_stop_when_the_engine_fails_outside_any_group(tmp_path: Path) -> None:
+    async with TestCluster(tmp_path, 1) as cluster:
+        node, error = await cluster.leader(), RuntimeError("a bug")
+        with patch.object(node.host._persister, "flush", side_effect=error) as flush:
+            for _ in range(3):
+                node.host._engine.mark_ready(GROUP)
+                await asyncio.sleep(0)
+            flush.reset_mock()
+            node.host._engine.mark_ready(GROUP)
+            await asyncio.sleep(0)
+        flush.assert_not_called()
+        assert node.fatal == [error]
+
+
+async def test_host_that_is_stopped_while_it_starts_runs_no_group(tmp_path: Path) -> None:
+    async with TestCluster(tmp_path, 1) as cluster:
+        node = await cluster.leader()
+        await node.stop()
+        with (
+            patch.object(MemoryTransport, "start", lambda *_: node.host.stop(hand_over=False)),
+            patch.object(Engine, "_run_once") as run_once,
+        ):
+            with pytest.raises(Unavailable):
+                await node.start()
+            await asyncio.sleep(0)
+        run_once.assert_not_called()
 
 
 async def test_the_node_must_stop_when_the_log_cannot_be_written(tmp_path: Path) -> None:
