@@ -172,6 +172,14 @@ class TestPersister:
         assert "told to fail" in str(failures[0])
         assert done == []
 
+    async def test_error_in_a_callback_is_reported(self) -> None:
+        failures = list[BaseException]()
+        persister = Persister(MemoryLogStore(), SystemClock(), failures.append, in_flight_max=2, stir=lambda _: None)
+        persister.queue(write(1), partial(int, "not a number"))
+        persister.flush()
+        await until(lambda: bool(failures), "the failure")
+        assert [type(error) for error in failures] == [ValueError]
+
     async def test_write_that_ends_after_closing_is_not_reported(self) -> None:
         log, done = MemoryLogStore(), list[int]()
         persister = Persister(log, SystemClock(), partial(failed, "write"), in_flight_max=2, stir=lambda _: None)

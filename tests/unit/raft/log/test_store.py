@@ -2,7 +2,9 @@
 
 import asyncio
 from dataclasses import replace
+from itertools import chain, repeat
 from pathlib import Path
+from unittest.mock import DEFAULT, patch
 
 import pytest
 
@@ -186,6 +188,19 @@ async def test_log_goes_on_without_a_hole_when_the_disk_was_full() -> None:
     await log.close()
     log = await bench.open()
     assert [e.index for e in log.recovered()[GroupId(1)].entries] == list(range(1, held + 6))
+    await log.close()
+
+
+async def test_write_fails_when_only_its_first_submission_finds_the_disk_full() -> None:
+    bench = Bench()
+    log = await bench.open()
+    appender = log._writer._appender
+    outcomes = chain([NoSpace("test.full", "the disk is full")], repeat(DEFAULT))
+    with patch.object(appender, "append", wraps=appender.append, side_effect=outcomes), pytest.raises(NoSpace):
+        await log.write([entries(group, 1, 20, size=1000) for group in (1, 2, 3)])
+    await log.close()
+    log = await bench.open()
+    assert not log.recovered()
     await log.close()
 
 
