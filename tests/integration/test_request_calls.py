@@ -4,33 +4,43 @@ Unlike time, that number does not depend on the machine. It covers all threads, 
 To see which calls were added, run `python -m perf.api.bench_cost --against TREE --functions 30`.
 """
 
+from functools import reduce
+from operator import and_
+
 import pytest
 
 from tests.support.daemons.metered import run_metered_node
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
-CALLS_MAX = {"put": 2_200, "get": 660}
-"""A PUT takes about 1,700 and a GET 600. On a slow machine, more background work falls into the PUTs."""
-REQUESTS, ROUNDS = 200, 3
+CALLS_MAX = {"put": 1_800, "get": 660}
+"""A PUT takes about 1,600 and a GET 580."""
+REQUESTS = 50
 TAGGINGS, HEADER_DECODINGS_MAX = 30, 5
 BODY = bytes(range(256)) * 16
+
+
+def count_own_calls(meter, send):
+    """Returns the fewest calls of each function during one request, which leaves out the node's background work.
+
+    That work makes about 10,000 calls a second, so an average over many requests grows when the machine is slow.
+    """
+    samples = []
+    for number in range(REQUESTS):
+        with meter.profiled() as calls:
+            send(str(number))
+        samples.append(calls)
+    return reduce(and_, samples)
 
 
 def test_small_put_and_get_stay_within_their_calls(tmp_path):
     with run_metered_node(tmp_path) as (meter, s3):
         s3.create_bucket(Bucket="small")
-        send = {
+        senders = {
             "put": lambda key: s3.put_object(Bucket="small", Key=key, Body=BODY),
             "get": lambda key: s3.get_object(Bucket="small", Key=key)["Body"].read(),
         }
-
-        def count_calls(verb, turn):
-            with meter.profiled() as calls:
-                for number in range(REQUESTS):
-                    send[verb](f"{turn}/{number}")
-            return sum(count // REQUESTS for count in calls.values())  # the division drops most background work
-
-        least = {verb: min(count_calls(verb, turn) for turn in range(ROUNDS)) for verb in CALLS_MAX}
+        of_the_meter = count_own_calls(meter, lambda _: None)
+        least = {verb: (count_own_calls(meter, send) - of_the_meter).total() for verb, send in senders.items()}
     assert all(CALLS_MAX[verb] / 2 < calls <= CALLS_MAX[verb] for verb, calls in least.items()), least
 
 
