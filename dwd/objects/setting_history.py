@@ -62,8 +62,11 @@ class SettingChange:
 
     @property
     def before(self) -> bytes | None:
-        """The earlier value, if it was kept."""
-        return _unpack(bytes.fromhex(self.packed)) if self.packed else None
+        """The earlier value, if it was kept. Raises Corrupt."""
+        try:
+            return _unpack(bytes.fromhex(self.packed)) if self.packed else None
+        except ValueError:
+            raise Corrupt("undo.history", "an earlier value of the bucket's settings cannot be read") from None
 
 
 @frozen

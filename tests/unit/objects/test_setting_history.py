@@ -11,7 +11,7 @@ from dwd.base import gates
 from dwd.base.errors import Conflict, Corrupt
 from dwd.base.writers import Writer
 from dwd.objects.documents import store_document
-from dwd.objects.setting_history import PREFIX, read_history
+from dwd.objects.setting_history import PREFIX, SettingChange, read_history
 from tests.support.meta.one_bucket import BUCKET, run_story
 
 KINDS = ("cors", "tagging", "website")
@@ -77,3 +77,9 @@ def test_earlier_values_are_stored_in_hex_as_release_1_5_reads_them(tmp_path):
         assert list_changes(store) == [("cors", b""), ("cors", b"old")]
 
     run_story(tmp_path, story)
+
+
+def test_earlier_value_that_is_not_hex_is_corrupt():
+    entry = SettingChange(kind="cors", user="ann", key="", first_unix_ms=1, last_unix_ms=1, packed="no hex", digest=b"")
+    with pytest.raises(Corrupt):
+        _ = entry.before
