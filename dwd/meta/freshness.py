@@ -153,6 +153,14 @@ class Freshness:
                 return
             await asyncio.sleep(AGAIN_SECONDS)
 
+    async def refresh_after_commit(self, deadline: float) -> None:
+        """Like `refresh`, for a call that must read its own change from the replica. The error says it is committed."""
+        try:
+            await self.refresh(deadline)
+        except Unavailable as error:
+            message = f"a change was committed, but {error.message}"
+            raise Unavailable(error.code, message, hint="check the result on another node") from error
+
     def age_seconds(self) -> float | None:
         """Returns an upper bound on the replica's staleness, or None if it has not been confirmed since startup."""
         if self._confirmed is None:

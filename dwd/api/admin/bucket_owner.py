@@ -57,7 +57,7 @@ async def change_owner(context: AdminContext, bucket: str, owner: str, *, grante
     record_audit_change("owner", row.owner, owner)
     if was_granted != granted:
         record_audit_change("owner_grant", str(was_granted).lower(), str(granted).lower())
-    await meta.refresh_view(deadline=context.deadline())
+    await meta.freshness.refresh_or_expire()
     return row.owner
 
 

@@ -73,9 +73,10 @@ class Stored:
 async def commit_iam_edits(
     context: AdminContext, *edits: IamEdit, key: CreateAccessKey | None = None, user: CreateUser | None = None
 ) -> list[str]:
-    """Commits IAM edits and waits until the local replica shows them. Raises the errors of ChangeIam.
+    """Commits IAM edits and waits until this node no longer serves clients without them.
 
-    Returns the users whose default policy `_own-buckets` the edits have replaced.
+    Returns the users whose default policy `_own-buckets` the edits have replaced. Raises the errors of ChangeIam.
+    To read the edits from the view, call `Freshness.refresh_after_commit` first.
     """
     for edit in edits:
         require_ordinary(edit.kind, edit.name)
@@ -84,7 +85,7 @@ async def commit_iam_edits(
     replaced = sorted(set(own_buckets.list_replaced(context.meta.view, edits)))
     edits = (*edits, *(own_buckets.build_attachment(name, present=False) for name in replaced))
     await context.meta.control(ChangeIam(edits=edits, key=key, user=user), deadline=context.deadline())
-    await context.meta.refresh_view(deadline=context.deadline())
+    await context.meta.freshness.refresh_or_expire()
     return replaced
 
 

@@ -58,6 +58,13 @@ def describe(call: Call, kind: Entity, name: str, *, with_tags: bool = False) ->
 
 
 async def create(kind: Entity, call: Call) -> Result:
+    name = await add(kind, call)
+    await call.context.meta.freshness.refresh_after_commit(call.context.deadline())
+    return {kind.label.title(): describe(call, kind, name, with_tags=True)}
+
+
+async def add(kind: Entity, call: Call) -> str:
+    """Creates an entity and returns its name. The view may not show it yet."""
     context, given = call.context, call.parameters
     name = given.require(f"{kind.label.title()}Name")
     if call.resolve(kind, name) or (kind is Entity.POLICY and name in PREDEFINED):
@@ -77,7 +84,7 @@ async def create(kind: Entity, call: Call) -> Result:
         if kind is Entity.POLICY:
             attributes[DOCUMENT] = await validate_document(given.require("PolicyDocument"), context)
         await iam.create_entity(context, kind, name, attributes)
-    return {kind.label.title(): describe(call, kind, name, with_tags=True)}
+    return name
 
 
 async def get(kind: Entity, call: Call) -> Result:
@@ -128,6 +135,7 @@ async def update_role(call: Call) -> Result:
     role = call.find_changeable(Entity.ROLE)
     limits = {SECONDS_MAX: _read_session_seconds(call)} if call.parameters.get("MaxSessionDuration") else {}
     await call.update(role, limits, description=call.parameters.get("Description", role.details.description))
+    await call.context.meta.freshness.refresh_after_commit(call.context.deadline())
     return {"Role": describe(call, Entity.ROLE, role.name)}
 
 

@@ -100,6 +100,7 @@ class LdapSignIn:
                 await context.meta.control(CreateUser(name=user), deadline=context.deadline())
         if changes:
             await iam.commit_iam_edits(context, build_edit(Entity.USER, user, changes))
+            await context.meta.refresh_view(deadline=context.deadline())  # the session is issued from the view
 
 
 get_sign_in = per_node(LdapSignIn)

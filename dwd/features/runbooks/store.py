@@ -53,7 +53,7 @@ class RunbookStore:
         """Validates and stores a runbook. Raises the errors of `check`."""
         await self.check(name, source, {record.name: record.value.source async for record in self._records.each()})
         await self._records.put(name, StoredRunbook(source=source))
-        await self._context.meta.refresh_view(deadline=self._context.deadline())
+        await self._context.meta.freshness.refresh_or_expire()
 
     async def remove(self, name: str) -> None:
         """Deletes a stored runbook. Raises NotFound."""
@@ -61,4 +61,4 @@ class RunbookStore:
             message = f"stored runbook {name[:64]!r} not found"
             raise NotFound("runbook.not_found", message, hint="see `dwctl runbook list`")
         await self._records.remove(name)
-        await self._context.meta.refresh_view(deadline=self._context.deadline())
+        await self._context.meta.freshness.refresh_or_expire()

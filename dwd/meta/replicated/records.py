@@ -118,8 +118,9 @@ class RecordKind[V]:
 class ReplicatedRecords[V]:
     """Writes the records of one kind. Only kinds with secrets need `ring`.
 
-    A write returns once the local replica shows it. Other regions follow in the background. It raises Conflict before
-    the kind's version is active, InvalidArgument for a value that is too large, and the errors of a proposal.
+    A write returns once the local replica shows it or is no longer trusted. Other regions follow in the background. It
+    raises Conflict before the kind's version is active, InvalidArgument for a value that is too large, and the errors
+    of a proposal.
     """
 
     def __init__(self, kind: RecordKind[V], *, meta: MetaClient, clock: Clock, ring: Keyring | None = None) -> None:
@@ -141,7 +142,7 @@ class ReplicatedRecords[V]:
         path = self._kind.build_path(name)
         async with _WRITE_LOCKS.setdefault((self._meta, path), asyncio.Lock()):
             await retry_on_conflict(path, partial(self._try_update, name, change, secret))
-        await self._meta.refresh_view(deadline=self._deadline())
+        await self._meta.freshness.refresh_or_expire()
 
     async def copy_to_record(self, name: str) -> None:
         """Makes the record alone say what it says together with its former format. Writes only if they differ."""

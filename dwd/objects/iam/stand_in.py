@@ -49,6 +49,7 @@ def stands_in_for_minio(view: ControlView) -> bool:
 async def mark_new_store(meta: MetaClient, clock: Clock, root: str, *, deadline: float) -> None:
     """Stores the marker and MinIO's predefined policies, and grants the IAM API to the user `root`. Idempotent."""
     await ReplicatedRecords(STAND_IN, meta=meta, clock=clock).put(DEFAULT, StandIn())
+    await meta.refresh_view(deadline=deadline)  # the rest of the setup reads the marker from the view
     for name, statements in PREDEFINED_POLICIES.items():
         document = {"Version": "2012-10-17", "Statement": [{"Effect": "Allow", **entry} for entry in statements]}
         attributes = {CREATED: str(clock.unix_ms()), DOCUMENT: json.dumps(document)}

@@ -6,10 +6,13 @@ A request succeeds through another node, or is refused before its deadline and c
 import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, replace
+from types import SimpleNamespace
 from unittest.mock import patch
 
 import pytest
 
+from dwd.api.admin import users
+from dwd.api.admin.rpc.iam import IamServicer
 from dwd.base import notifications
 from dwd.base.errors import NoSpace, Unavailable
 from dwd.base.ids import CONTROL_GROUP
@@ -17,19 +20,23 @@ from dwd.base.seen import ANYTHING
 from dwd.meta import freshness
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.documents import ENABLED, VERSIONING
+from dwd.meta.core.control.iam.entities import Entity
 from dwd.meta.core.control.rows import BucketState
+from dwd.meta.replicated.records import DEFAULT, ReplicatedRecords
 from dwd.objects.access.stored_format import BLOCK, POLICY
 from dwd.objects.access_port import PolicyEdit
 from dwd.objects.access_rules import Rules
 from dwd.objects.at_rest import ObjectKeys
 from dwd.objects.context import Context
 from dwd.objects.documents import store_document
+from dwd.objects.iam.stand_in import STAND_IN, StandIn, stands_in_for_minio
 from dwd.objects.notifications.outboxes import read_subscriptions
 from dwd.objects.quotas import Quotas
 from dwd.objects.service import ObjectService
 from dwd.objects.setting_history import AT_REST, read_history
 from dwd.objects.trash import keep_deleted_buckets
 from dwd.objects.values import Caller
+from dwd.pb.admin.v1 import iam_pb2
 from tests.support.fakes.meta_nodes import CLOCK, Node, soon
 from tests.support.fakes.object_node import object_node
 from tests.support.fakes.waiting import PATIENCE_SECONDS
@@ -57,6 +64,10 @@ class Stalled:
     async def read_stored(self, bucket: str = BUCKET):
         await self.leader.refresh_view(deadline=soon())
         return self.leader.view.documents(bucket)
+
+    def build_admin_context(self):
+        ring = self.context.keys.keyring
+        return SimpleNamespace(meta=self.node.client, keyring=lambda: ring, deadline=soon, clock=CLOCK)
 
     def _refuse(self, _entries):
         raise NoSpace("t.full", "no space left on its disk")
@@ -143,3 +154,30 @@ async def test_deletion_and_listing_are_refused_early_and_change_nothing(stalled
             await stalled.objects.list_bucket_page(OWNER, limit=10, deadline=soon())
     await stalled.leader.refresh_view(deadline=soon())
     assert stalled.leader.view.bucket(BUCKET).state is BucketState.ACTIVE
+
+
+async def test_secret_of_a_committed_key_is_returned(stalled):
+    context = stalled.build_admin_context()
+    await users.create_user(context, "ann", admin=False)
+    stalled.fill_disk()
+    key = await users.create_access_key(context, "ann", expires_unix_ms=CLOCK.unix_ms() + 3_600_000)
+    assert not stalled.node.client.freshness.is_fresh()
+    await stalled.read_stored()
+    assert stalled.leader.view.access_key(key.id).key.user == "ann"
+
+
+async def test_committed_record_is_acknowledged(stalled):
+    stalled.fill_disk()
+    await ReplicatedRecords(STAND_IN, meta=stalled.node.client, clock=CLOCK).put(DEFAULT, StandIn())
+    assert not stalled.node.client.freshness.is_fresh()
+    await stalled.read_stored()
+    assert stands_in_for_minio(stalled.leader.view)
+
+
+async def test_reply_that_needs_the_view_is_an_error_that_names_the_commit(stalled):
+    stalled.fill_disk()
+    request = iam_pb2.IamGroup(name="readers", policies=["readonly"])
+    with pytest.raises(Unavailable, match=r"was committed, but .*no space left"):
+        await IamServicer(stalled.build_admin_context()).CreateIamGroup(request, None)
+    await stalled.read_stored()
+    assert stalled.leader.view.iam_attributes(Entity.GROUP, "readers")

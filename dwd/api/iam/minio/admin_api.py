@@ -126,7 +126,7 @@ class MinioAdminApi:
         with bind_request(exchange.middleware, request):
             result = await (self._iam.run_change(route.run, call) if is_change else route.run(call))
         if result is None:
-            await self._context.meta.refresh_view(deadline=self._context.deadline())
+            await self._context.meta.freshness.refresh_or_expire()
             return Reply(status=204 if route.run in _WITHOUT_CONTENT else 200)
         body = json.dumps(result, separators=(",", ":")).encode()
         if cipher and _Wire.SECRET_RESULT in route.wire:

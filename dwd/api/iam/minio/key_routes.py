@@ -77,7 +77,8 @@ async def add(call: AdminCall) -> Result:
     )
     await store_key(call, user, key, changes, enabled=False if body.status in _OFF else None)
     call.request.after = key.id
-    expiration = iso_date(int(call.view.iam_attributes(Entity.KEY, key.id).get(EXPIRES, 0)))
+    attributes = {**call.view.iam_attributes(Entity.KEY, key.id), **changes}  # the view may lack the changes
+    expiration = iso_date(int(attributes.get(EXPIRES) or 0))
     return {"credentials": {"accessKey": key.id, "secretKey": key.secret, "expiration": expiration}}
 
 

@@ -40,7 +40,7 @@ async def put(call: AdminCall) -> None:
         if document != read_policy_document(call.view, name):
             await call.commit(call.read_changeable(_POLICY, name).build_edit({DOCUMENT: document}))
     elif name == given:
-        await entities.create(_POLICY, call.build_iam_call(PolicyName=name, PolicyDocument=document))
+        await entities.add(_POLICY, call.build_iam_call(PolicyName=name, PolicyDocument=document))
     else:
         old, new = _POLICY.reference(given), _POLICY.reference(name)
         moves = []

@@ -105,7 +105,7 @@ class ComplianceServicer(compliance_pb2_grpc.ComplianceServicer):
 
     async def RemoveTotp(self, request: pb.RemoveTotpRequest, context: Context) -> pb.RemoveTotpReply:
         await second_factors(self._context).remove(request.name)
-        await self._context.meta.refresh_view(deadline=self._context.deadline())
+        await self._context.meta.freshness.refresh_or_expire()
         return pb.RemoveTotpReply(who=request.name)
 
     async def ListSecondFactors(
