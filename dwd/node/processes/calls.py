@@ -74,6 +74,7 @@ class Verb(IntEnum):
     RELEASE = auto()
     PINS = auto()
     WAKE = auto()
+    REFRESH = auto()
 
 
 _MUTATING_VERBS = frozenset({Verb.PROPOSE, Verb.PASS_ON, Verb.NEXT, Verb.RELEASE})

@@ -7,7 +7,7 @@ import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, replace
 from types import SimpleNamespace
-from unittest.mock import patch
+from unittest.mock import Mock, patch
 
 import pytest
 
@@ -23,6 +23,9 @@ from dwd.meta.core.control.documents import ENABLED, VERSIONING
 from dwd.meta.core.control.iam.entities import Entity
 from dwd.meta.core.control.rows import BucketState
 from dwd.meta.replicated.records import DEFAULT, ReplicatedRecords
+from dwd.node.gateway_workers.daemon.rpc_handler import WorkerRpcHandler
+from dwd.node.gateway_workers.worker.metadata import ConsensusProxy, DaemonFreshness, DaemonPeer
+from dwd.node.processes.calls import IpcCall
 from dwd.objects.access.stored_format import BLOCK, POLICY
 from dwd.objects.access_port import PolicyEdit
 from dwd.objects.access_rules import Rules
@@ -181,3 +184,21 @@ async def test_reply_that_needs_the_view_is_an_error_that_names_the_commit(stall
         await IamServicer(stalled.build_admin_context()).CreateIamGroup(request, None)
     await stalled.read_stored()
     assert stalled.leader.view.iam_attributes(Entity.GROUP, "readers")
+
+
+async def test_gateway_worker_is_refused_early(stalled):
+    metadata = Mock(host=stalled.node.host, client=stalled.node.client, **{"databases.generation_number": lambda _: 1})
+    handler = WorkerRpcHandler(
+        Mock(), metadata, Mock(), Mock(), Mock(), Mock(), running=Mock(), await_first_check=Mock()
+    )
+    handlers, counters = handler.handlers(Mock(spawn=lambda work, **_: work.close() or Mock())), Mock()
+    line = Mock(call=lambda verb, group, payload, deadline: handlers[verb](IpcCall(group, payload, deadline)))
+    daemon = DaemonPeer(line, counters, Mock())
+    copy = DaemonFreshness(ConsensusProxy(Mock(), daemon, Mock(), Mock()), daemon, CLOCK)
+    await copy.refresh(soon())
+    counters.look.assert_called()
+    stalled.fill_disk()
+    await stalled.leader.set_bucket_document(BUCKET, "cors", b"unseen", fenced=False, deadline=soon())
+    async with asyncio.timeout(PATIENCE_SECONDS / 2):
+        with pytest.raises(Unavailable, match="no space left"):
+            await copy.refresh(soon())

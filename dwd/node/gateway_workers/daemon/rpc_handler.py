@@ -57,6 +57,7 @@ class WorkerRpcHandler:
             Verb.PROPOSE: self._propose,
             Verb.ANSWER: self._run_query,
             Verb.CONFIRM: self._confirm_freshness,
+            Verb.REFRESH: self._refresh_view,
             **ForwardedRequests(self._server, tasks).handlers(),
             **CheckedRequests(self._middleware, tasks).handlers(),
         }
@@ -135,6 +136,10 @@ class WorkerRpcHandler:
         await self._meta.freshness.ensure()
         await self._await_first_check()
         return AGE.pack(self._meta.freshness.age_seconds())
+
+    async def _refresh_view(self, call: IpcCall) -> bytes:
+        await self._meta.refresh_view(deadline=call.deadline)
+        return b""
 
     def _require_group(self, call: IpcCall) -> GroupId:
         """Returns the Raft group that the call is for.

@@ -160,6 +160,10 @@ class DaemonFreshness(Freshness):
         self._confirmed = asked - age, asked_unix_ms - round(age * 1_000)
         self.require()
 
+    async def refresh(self, deadline: float) -> None:
+        """Lets the daemon wait, because only it knows whether the replica can apply entries."""
+        await self._daemon.call(Verb.REFRESH, CONTROL_GROUP, deadline=deadline)
+
     def _reason(self) -> str:
         """Returns the message that explains why the control state is stale."""
         return "this node's copy of the control group is stale: the daemon has not confirmed it"
