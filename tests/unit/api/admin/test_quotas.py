@@ -1,1 +1,0 @@
-"""Quotas as operators set them."""
