@@ -4,7 +4,7 @@ If the device is served by a child process of its own, this code runs there. Rec
 """
 
 from collections.abc import Awaitable, Callable, Collection, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from enum import Enum
 from functools import partial
 from pathlib import Path
@@ -13,6 +13,7 @@ from typing import assert_never
 from dwd.base.errors import Busy, Corrupt, NoSpace, StorageFailed
 from dwd.base.frozen import frozen
 from dwd.base.ids import ClusterId, DeviceId, GroupId
+from dwd.base.units import KIB
 from dwd.blocks.devices.marker import read_marker
 from dwd.node.metadata_copy.disk_calls import DiskCalls
 from dwd.node.metadata_copy.key_shares import KeyShares, read_shares, write_shares
@@ -23,6 +24,9 @@ from dwd.runtime.journal.frames import Frame
 from dwd.runtime.journal.segments import HEADER_BYTES
 
 RECORD_KIND = 1
+ZEROS_BYTES = 512 * KIB
+"""How far a journal is extended with zeros at a time."""
+SMALL_BATCH_BYTES = 64 * KIB
 Record = tuple[GroupId, bytes]
 
 
@@ -35,6 +39,7 @@ class Action(Enum):
 class Append:
     segment: Segment
     records: tuple[Record, ...]
+    is_journal: bool = False
 
 
 @frozen(kw_only=False)
@@ -84,7 +89,7 @@ class CopyDirectory:
             case Action.LOAD:
                 return Reply(manifest=self._load(), shares=read_shares(self._files, self._device))
             case Append():
-                return Reply(size=self._append(request.segment, request.records))
+                return Reply(size=self._append(request))
             case Manifest():
                 self._commit(request)
             case KeyShares():
@@ -115,16 +120,29 @@ class CopyDirectory:
             self._remove_unused_segments(manifest.numbers)
         return manifest
 
-    def _append(self, segment: Segment, records: Sequence[Record]) -> int:
+    def _append(self, request: Append) -> int:
         """Appends one batch durably, and returns the segment's size. Never append to the segment after a failure."""
-        frames = [Frame(kind=RECORD_KIND, group=group, replica=0, pieces=(box,)) for group, box in records]
+        frames = [Frame(kind=RECORD_KIND, group=group, replica=0, pieces=(box,)) for group, box in request.records]
+        segment, size = request.segment, sum(len(box) for _, box in request.records)
         self._ensure_directory()
-        self._require_space(sum(len(frame.pieces[0]) for frame in frames))
+        self._require_space(size)
+        if request.is_journal and segment.batches and size <= SMALL_BATCH_BYTES:
+            self._write_zeros_ahead(segment)
         tail = Tail(segment=segment.number, offset=segment.size, sequence=segment.batches + 1)
         policy = _Policy(self._path)
         with closing(Appender(files=self._files, policy=policy, journal=segment.journal, tail=tail)) as appender:
             appender.append(frames)
             return appender.tail.offset
+
+    def _write_zeros_ahead(self, segment: Segment) -> None:
+        """Extends the file if little of it is left. The append that follows syncs it.
+
+        A sync after overwriting needs no commit of the file system's own log, which saves a hard disk one of two seeks.
+        Space that is only allocated would need that commit.
+        """
+        with closing(self._files.open(self._path / str(segment.number), writable=True)) as file, suppress(NoSpace):
+            if (size := file.size()) < segment.size + SMALL_BATCH_BYTES:
+                file.write_at(size, [bytes(ZEROS_BYTES)])
 
     def _commit(self, manifest: Manifest) -> None:
         self._ensure_directory()

@@ -14,6 +14,7 @@ import math
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from itertools import count
 
 import structlog
@@ -267,7 +268,7 @@ class CopyWriter:
             self._log[self._tail.number] = self._tail
             records.clear()
 
-    async def _append_to(self, segment: Segment, records: Sequence[Record]) -> Segment:
+    async def _append_to(self, segment: Segment, records: Sequence[Record], *, is_journal: bool = False) -> Segment:
         key = self._context.identity.sealing
 
         def encrypt() -> tuple[Record, ...]:
@@ -275,7 +276,7 @@ class CopyWriter:
 
         is_small = sum(len(content) for _, content in records) <= INLINE_BYTES_MAX
         encrypted = encrypt() if is_small else await asyncio.to_thread(encrypt)
-        reply = await self._send(Append(segment, encrypted))
+        reply = await self._send(Append(segment, encrypted, is_journal))
         return replace(segment, size=reply.size, batches=segment.batches + 1)
 
     def _adopt_snapshots(self) -> None:
@@ -332,7 +333,7 @@ class CopyWriter:
 
     async def _begin_journal(self, manifest: Manifest) -> Journal:
         """Returns a new journal with the entries after the manifest, or the former one if only that has them all."""
-        journal = Journal(self._source, self._make_segment(), self._append_to)
+        journal = Journal(self._source, self._make_segment(), partial(self._append_to, is_journal=True))
         journal.follow(manifest)
         if not await journal.append_round() and self.journal is not None:
             return self.journal

@@ -69,6 +69,20 @@ async def test_journal_is_written_while_the_node_syncs_its_own_log(node: CopiedN
     assert set(overlaps) == {True}
 
 
+async def test_small_changes_overwrite_zeros_instead_of_growing_the_journal(node: CopiedNode) -> None:
+    async with node.run():
+        await node.catch_up()
+        for name in ("first", "ann", "bob"):
+            await node.add_user(name)
+        path = find_journal(node, next(iter(node.read_manifests())))
+        before = path.read_bytes()
+        await node.add_user("cat")
+        node.kill()
+    assert len(path.read_bytes()) == len(before)
+    assert path.read_bytes() != before
+    assert await list_restored_users(node) == {"ann", "bob", "cat"}
+
+
 async def test_entry_that_a_power_loss_left_only_in_the_journal_is_never_restored_later(node: CopiedNode) -> None:
     async with node.run():
         await node.add_user("ann")
@@ -85,7 +99,8 @@ async def test_entry_that_a_power_loss_left_only_in_the_journal_is_never_restore
     assert await list_restored_users(node) == {"ann", "cat"}
 
 
-async def test_round_that_was_torn_is_ignored_in_all_groups(node: CopiedNode, monkeypatch) -> None:
+@pytest.mark.parametrize("zeros", [0, 300_000], ids=["appended", "overwritten"])
+async def test_round_that_was_torn_is_ignored_in_all_groups(node: CopiedNode, monkeypatch, zeros: int) -> None:
     monkeypatch.setattr(journal, "BATCH_BYTES", 1)
     async with node.run():
         await prepare_resharding(node, monkeypatch)
@@ -98,7 +113,7 @@ async def test_round_that_was_torn_is_ignored_in_all_groups(node: CopiedNode, mo
         node.kill()
     for disk in node.read_manifests():
         path = find_journal(node, disk)
-        path.write_bytes(path.read_bytes().rstrip(b"\0")[:-20])
+        path.write_bytes(path.read_bytes().rstrip(b"\0")[:-20] + bytes(zeros))
     assert await list_restored_users(node) == {"ann"}
 
 
