@@ -129,7 +129,8 @@ def statements() -> Counter[Any]:
 
 
 def size_of(message: Any) -> int:
-    """Return the bytes of a buffer, a protobuf message, or a sequence of them."""
+    """Return the bytes of a buffer, a protobuf message, a `Scattered` message, or a sequence of them."""
+    message = getattr(message, "pieces", message)
     if isinstance(message, (list, tuple)):
         return sum(map(size_of, message))
     return int(message.ByteSize()) if hasattr(message, "ByteSize") else len(message)
