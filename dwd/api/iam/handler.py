@@ -61,6 +61,7 @@ class IamApi:
         """Runs an action, and starts it again whenever another node has changed its entity meanwhile."""
         deadline = self._context.deadline()
         async with self._changing:
+            await self._context.meta.freshness.ensure()  # the view may have expired during the wait
             while self._context.clock.monotonic() < deadline:
                 try:
                     return await run(call)

@@ -207,6 +207,7 @@ class LdapStore:
         if old is None:
             await self._origin.put(DEFAULT, Origin(version=self._meta.version(CONTROL_GROUP)))
         await store_directory(self._meta, self._context.clock, self._context.keyring(), text, password, check)
+        await self._meta.freshness.refresh_after_commit(self._context.deadline())
         if old:
             outdated = set(sign_on.rules if sign_on else ()) - set(old.role_rules)
             await retry_on_conflict(SIGN_ON_NAME, partial(self._carry_over_roles, old.settings, settings, outdated))
@@ -235,6 +236,7 @@ class LdapStore:
                     edits.append(build_edit(Entity.USER, user, changes | {LDAP_SUSPENDED: reason}))
             if edits:
                 await iam.commit_iam_edits(self._context, *edits)
+                await self.refresh()  # the next page is planned from the view
                 has_changed, edits = True, []
             await asyncio.sleep(0)
         return has_changed

@@ -236,6 +236,7 @@ class SyncPass:
             await iam.commit_iam_edits(self._context, *(build_edit(Entity.USER, *item) for item in planned.items()))
             for user, changes in planned.items():
                 self._audit(user, ", ".join(f"{key}={value or '(removed)'}" for key, value in changes.items()))
+            await LdapStore(self._context).refresh()  # the next page is planned from the view
 
     def _audit(self, user: str, detail: str) -> None:
         self._context.note_event(

@@ -168,7 +168,7 @@ async def ensure_sealing_key(meta: MetaClient, keyring: Keyring, deadline: float
         key = new_access_key()
         command = CreateAccessKey(access_key=key.id, user=STS_USER, sealed_secret=encrypt_secret(keyring, key))
         await meta.control(command, deadline=deadline)
-    await meta.freshness.refresh_or_expire()
+    await meta.refresh_view(deadline=deadline)
     return key
 
 

@@ -13,6 +13,7 @@ import pytest
 
 from dwd.api.admin import users
 from dwd.api.admin.rpc.iam import IamServicer
+from dwd.api.iam.handler import IamApi
 from dwd.base import notifications
 from dwd.base.errors import NoSpace, Unavailable
 from dwd.base.ids import CONTROL_GROUP
@@ -202,3 +203,18 @@ async def test_gateway_worker_is_refused_early(stalled):
     async with asyncio.timeout(PATIENCE_SECONDS / 2):
         with pytest.raises(Unavailable, match="no space left"):
             await copy.refresh(soon())
+
+
+async def test_queued_iam_change_is_not_planned_from_an_expired_view(stalled):
+    handler = IamApi(stalled.build_admin_context())
+
+    async def change(name):
+        await store_document(stalled.context, BUCKET, name, b"new", deadline=soon())
+
+    stalled.fill_disk()
+    first, second = await asyncio.gather(
+        handler.run_change(change, "cors"), handler.run_change(change, "website"), return_exceptions=True
+    )
+    assert first is None
+    assert isinstance(second, Unavailable)
+    assert "website" not in await stalled.read_stored()
