@@ -4,7 +4,8 @@ import ast
 import inspect
 import pkgutil
 import re
-from collections.abc import Iterator
+from annotationlib import Format, get_annotations
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -43,14 +44,19 @@ def _name(subject: str, found: Any, used: set[str]) -> Iterator[str]:
     elif inspect.isclass(found) or inspect.ismodule(found):
         if inspect.isclass(found) and getattr(found.__init__, "__module__", "").startswith(PACKAGES):
             yield from _parameters(subject, found.__init__)
-        for member in used & {*dir(found), *getattr(found, "__annotations__", ())}:
+        for member in used & {*dir(found), *get_annotations(found, format=Format.FORWARDREF)}:
             inner = getattr(found, member, None)
             if not inspect.ismodule(inner):
                 yield from _name(f"{subject}.{member}", getattr(inner, "__func__", inner), used)
 
 
+def _read_parameters(function: Any) -> Mapping[str, inspect.Parameter]:
+    """An annotation may use a name that only the type checker imports."""
+    return inspect.signature(function, annotation_format=Format.FORWARDREF).parameters
+
+
 def _parameters(subject: str, function: Any) -> Iterator[str]:
-    parameters = [one for one in inspect.signature(function).parameters.values() if one.name not in {"self", "cls"}]
+    parameters = [one for one in _read_parameters(function).values() if one.name not in {"self", "cls"}]
     for position, one in enumerate(parameters, start=1):
         if one.kind in {one.VAR_POSITIONAL, one.VAR_KEYWORD}:
             yield f"{subject} takes {one.kind.description} arguments"
@@ -67,5 +73,5 @@ def _protocol(subject: str, protocol: type) -> Iterator[str]:
     yield subject
     for name, member in inspect.getmembers(protocol):
         if not name.startswith("_"):
-            parameters = ", ".join(inspect.signature(member).parameters) if callable(member) else "property"
+            parameters = ", ".join(_read_parameters(member)) if callable(member) else "property"
             yield f"{subject} requires {'async ' * inspect.iscoroutinefunction(member)}{name}({parameters})"
