@@ -38,7 +38,7 @@ def lines(tree: Path) -> Iterator[str]:
 
 def _name(subject: str, found: Any, used: set[str]) -> Iterator[str]:
     yield subject
-    if inspect.isfunction(found):
+    if inspect.isfunction(found) or inspect.isbuiltin(found):
         yield f"{subject} is {'async' if inspect.iscoroutinefunction(found) else 'not async'}"
         yield from _parameters(subject, found)
     elif inspect.isclass(found) or inspect.ismodule(found):
