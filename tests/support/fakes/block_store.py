@@ -39,7 +39,8 @@ class FakeBlockStore:
         await (self.gate.wait() if self.gate is not None else asyncio.sleep(0))
         if number == self.fail_at:
             raise Unavailable("test.write_failed", "no device takes it")
-        block = BlockId(stamp_from_unix_ms(SystemClock().unix_ms()).to_bytes(8) + number.to_bytes(8))
+        # Member IDs vary the last byte, so blocks must differ before it, as random IDs do.
+        block = BlockId(stamp_from_unix_ms(SystemClock().unix_ms()).to_bytes(8) + number.to_bytes(7) + b"\0")
         self.held[block] = bytes(data)
         self.policies.append(policy)
         return StoredBlock(
@@ -49,7 +50,7 @@ class FakeBlockStore:
     async def read(
         self, block: StoredBlock, *, owner: Owner, offset: int, length: int, deadline: float
     ) -> list[memoryview]:
-        self.reads.append((int.from_bytes(block.block[8:]), offset, length))
+        self.reads.append((int.from_bytes(block.block[8:-1]), offset, length))
         try:
             if self.read_gate is not None:
                 await self.read_gate.wait()
