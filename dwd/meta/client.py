@@ -148,8 +148,11 @@ class MetaClient:
         if isinstance(command, AuditedCommand) and self.version(CONTROL_GROUP) >= gates.COMBINED_BUCKET_COMMANDS:
             with copy_audit_record() as audit:
                 audited = replace(command, audit=audit)
-                return await self._proposer.propose(CONTROL_GROUP, audited, deadline=deadline, fence=fence)
-        return await self._proposer.propose(CONTROL_GROUP, command, deadline=deadline, fence=fence)
+                receipt = await self._proposer.propose(CONTROL_GROUP, audited, deadline=deadline, fence=fence)
+        else:
+            receipt = await self._proposer.propose(CONTROL_GROUP, command, deadline=deadline, fence=fence)
+        self._freshness.note_commit()
+        return receipt
 
     async def keyed(
         self, command: KeyedCommand, *, deadline: float, once: Once | None = None, origin: RequestOrigin | None = None
@@ -217,7 +220,8 @@ class MetaClient:
         """Waits until `view` has every acknowledged change.
 
         `read` does not ensure that, because a lagging node forwards the query to another node. Raises Unavailable, and
-        does so early if this node cannot apply changes. After a commit, use `Freshness.refresh_or_expire` instead.
+        does so early if this node cannot apply changes. After a commit of the current task, the error says that the
+        change was made. A caller that does not read the view afterward uses `Freshness.refresh_or_expire` instead.
         """
         await self._freshness.refresh(deadline)
 

@@ -76,7 +76,7 @@ async def commit_iam_edits(
     """Commits IAM edits and waits until this node no longer serves clients without them.
 
     Returns the users whose default policy `_own-buckets` the edits have replaced. Raises the errors of ChangeIam.
-    To read the edits from the view, call `Freshness.refresh_after_commit` first.
+    To read the edits from the view, call `MetaClient.refresh_view` first.
     """
     for edit in edits:
         require_ordinary(edit.kind, edit.name)

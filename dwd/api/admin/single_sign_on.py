@@ -141,7 +141,7 @@ class SingleSignOn:
             revision = ABSENT
         records = self._open_secret_records() if client_secret else self._records
         _ = await records.put(name, settings, expected=revision, secret=client_secret.encode())
-        await self._context.meta.freshness.refresh_after_commit(self._context.deadline())
+        await self._context.meta.refresh_view(deadline=self._context.deadline())
 
     async def disable(self, name: str, *, by: str, expected: int | None = None) -> None:
         """Disables sign-on through a provider and ends the API tokens and links of everyone who used it."""

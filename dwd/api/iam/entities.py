@@ -59,7 +59,7 @@ def describe(call: Call, kind: Entity, name: str, *, with_tags: bool = False) ->
 
 async def create(kind: Entity, call: Call) -> Result:
     name = await add(kind, call)
-    await call.context.meta.freshness.refresh_after_commit(call.context.deadline())
+    await call.context.meta.refresh_view(deadline=call.context.deadline())
     return {kind.label.title(): describe(call, kind, name, with_tags=True)}
 
 
@@ -135,7 +135,7 @@ async def update_role(call: Call) -> Result:
     role = call.find_changeable(Entity.ROLE)
     limits = {SECONDS_MAX: _read_session_seconds(call)} if call.parameters.get("MaxSessionDuration") else {}
     await call.update(role, limits, description=call.parameters.get("Description", role.details.description))
-    await call.context.meta.freshness.refresh_after_commit(call.context.deadline())
+    await call.context.meta.refresh_view(deadline=call.context.deadline())
     return {"Role": describe(call, Entity.ROLE, role.name)}
 
 

@@ -83,7 +83,7 @@ class LdapServicer:
             )
         await self._store.save(settings, password, partial(self._require_unchanged, old))
         await self._store.bind_groups(findings.survey, overwrite=rebound)
-        await self._context.meta.freshness.refresh_after_commit(self._context.deadline())
+        await self._store.refresh()
         return self._describe(findings.warnings)
 
     async def DeleteLdap(self, request: pb.DeleteLdapRequest, context: Context) -> pb.LdapStatus:
@@ -92,7 +92,7 @@ class LdapServicer:
         if not is_finished:
             self._store.require()
             await self._store.delete(by=str(peer_of(context)))
-        await self._context.meta.freshness.refresh_after_commit(self._context.deadline())
+        await self._store.refresh()
         return self._describe()
 
     async def SetLdapSignOn(self, request: pb.SetLdapSignOnRequest, context: Context) -> pb.LdapStatus:
@@ -105,7 +105,7 @@ class LdapServicer:
             findings = await verify_config(self._context.clock, config, added)
         await self._store.set_role_rules(request.rules, by=str(peer_of(context)))
         await self._store.bind_groups(findings.survey, overwrite=added)
-        await self._context.meta.freshness.refresh_after_commit(self._context.deadline())
+        await self._store.refresh()
         return self._describe(findings.warnings)
 
     async def TestLdap(self, request: pb.TestLdapRequest, context: Context) -> pb.TestLdapReply:

@@ -207,7 +207,7 @@ class LdapStore:
         if old is None:
             await self._origin.put(DEFAULT, Origin(version=self._meta.version(CONTROL_GROUP)))
         await store_directory(self._meta, self._context.clock, self._context.keyring(), text, password, check)
-        await self._meta.freshness.refresh_after_commit(self._context.deadline())
+        await self.refresh()
         if old:
             outdated = set(sign_on.rules if sign_on else ()) - set(old.role_rules)
             await retry_on_conflict(SIGN_ON_NAME, partial(self._carry_over_roles, old.settings, settings, outdated))

@@ -4,26 +4,33 @@ A request succeeds through another node, or is refused before its deadline and c
 """
 
 import asyncio
+import contextvars
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, replace
+from functools import partial
 from types import SimpleNamespace
-from unittest.mock import Mock, patch
+from unittest.mock import MagicMock, Mock, patch
 
 import pytest
 
-from dwd.api.admin import users
+from dwd.api.admin import iam, users
 from dwd.api.admin.rpc.iam import IamServicer
+from dwd.api.admin.single_sign_on import SingleSignOn
 from dwd.api.iam.handler import IamApi
 from dwd.base import notifications
 from dwd.base.errors import NoSpace, Unavailable
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.seen import ANYTHING
+from dwd.features.ldap.store import LdapStore
+from dwd.features.ldap.sync import SyncPass
 from dwd.meta import freshness
 from dwd.meta.client import MetaClient
+from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.documents import ENABLED, VERSIONING
-from dwd.meta.core.control.iam.entities import Entity
-from dwd.meta.core.control.rows import BucketState
+from dwd.meta.core.control.iam.entities import FROM_LDAP, LDAP_LOGIN, LDAP_SUSPENDED, Entity, build_edit
+from dwd.meta.core.control.rows import BucketState, TokenRole
 from dwd.meta.replicated.records import DEFAULT, ReplicatedRecords
+from dwd.meta.trash.buckets import list_deleted_buckets
 from dwd.node.gateway_workers.daemon.rpc_handler import WorkerRpcHandler
 from dwd.node.gateway_workers.worker.metadata import ConsensusProxy, DaemonFreshness, DaemonPeer
 from dwd.node.processes.calls import IpcCall
@@ -31,6 +38,7 @@ from dwd.objects.access.stored_format import BLOCK, POLICY
 from dwd.objects.access_port import PolicyEdit
 from dwd.objects.access_rules import Rules
 from dwd.objects.at_rest import ObjectKeys
+from dwd.objects.bodies import GivenBody
 from dwd.objects.context import Context
 from dwd.objects.documents import store_document
 from dwd.objects.iam.stand_in import STAND_IN, StandIn, stands_in_for_minio
@@ -38,8 +46,8 @@ from dwd.objects.notifications.outboxes import read_subscriptions
 from dwd.objects.quotas import Quotas
 from dwd.objects.service import ObjectService
 from dwd.objects.setting_history import AT_REST, read_history
-from dwd.objects.trash import keep_deleted_buckets
-from dwd.objects.values import Caller
+from dwd.objects.trash import keep_deleted_buckets, restore_bucket
+from dwd.objects.values import Caller, ObjectHeaders
 from dwd.pb.admin.v1 import iam_pb2
 from tests.support.fakes.meta_nodes import CLOCK, Node, soon
 from tests.support.fakes.object_node import object_node
@@ -89,7 +97,8 @@ async def stalled(tmp_path, monkeypatch) -> AsyncIterator[Stalled]:
         meta = node.client
         keys, quotas = ObjectKeys(first.ring, meta.view), Quotas(meta, CLOCK)
         context = replace(first.context, meta=meta, keys=keys, rules=Rules(meta), quotas=quotas)
-        keep_deleted_buckets(context)
+        if meta is not first.context.meta:
+            keep_deleted_buckets(context)
         await meta.refresh_view(deadline=soon())
         objects = ObjectService(context)
         await objects.create_bucket(OWNER, BUCKET, deadline=soon())
@@ -187,21 +196,91 @@ async def test_reply_that_needs_the_view_is_an_error_that_names_the_commit(stall
     assert stalled.leader.view.iam_attributes(Entity.GROUP, "readers")
 
 
+async def restore_deleted_bucket(stalled):
+    await stalled.objects.put(OWNER, BUCKET, "k", GivenBody(b"x"), headers=ObjectHeaders(), deadline=soon())
+    await stalled.objects.delete(OWNER, BUCKET, "k", deadline=soon())
+    await stalled.objects.delete_bucket(OWNER, BUCKET, deadline=soon())
+    await stalled.node.client.refresh_view(deadline=soon())
+    (deleted,) = await list_deleted_buckets(stalled.node.client.view, BUCKET)
+    return partial(restore_bucket, stalled.context, deleted, deadline=soon())
+
+
+async def delete_user_with_grant(stalled):
+    context = stalled.build_admin_context()
+    await users.create_user(context, "ann", admin=False)
+    policy = PUBLIC.replace(b'"*"', b'{"AWS":"arn:aws:iam:::user/ann"}')
+    await store_document(stalled.context, BUCKET, POLICY, policy, deadline=soon())
+    return partial(users.delete_user, context, "ann")
+
+
+async def create_role(stalled):
+    return partial(iam.create_entity, stalled.build_admin_context(), Entity.ROLE, "reader", {})
+
+
+async def issue_token(stalled):
+    sign_on = SingleSignOn(stalled.build_admin_context())
+    return partial(sign_on.issue_token, "ann", "ann", TokenRole.ADMIN, is_current=lambda: True)
+
+
+async def unmap_people(stalled):
+    context, mapped = stalled.build_admin_context(), {LDAP_LOGIN: "ann", "policy:readonly": FROM_LDAP}
+    for name in ("ann", "bob"):
+        await users.create_user(context, name, admin=False)
+        await iam.commit_iam_edits(context, build_edit(Entity.USER, name, mapped))
+    return LdapStore(context).unmap_people
+
+
+async def sync_people(stalled):
+    context, config = stalled.build_admin_context(), MagicMock(**{"__eq__.return_value": True})
+    context.note_event = Mock()
+    await users.create_user(context, "ann", admin=False)
+    return partial(SyncPass(context, Mock(), config)._commit, {"ann": {LDAP_SUSPENDED: "disabled"}})
+
+
+@pytest.mark.parametrize(
+    "prepare", [restore_deleted_bucket, delete_user_with_grant, create_role, issue_token, unmap_people, sync_people]
+)
+async def test_call_of_several_steps_stops_and_names_its_commit(stalled, prepare, monkeypatch):
+    monkeypatch.setattr("dwd.features.ldap.store.USERS_PER_PAGE", 1)
+    call = await prepare(stalled)
+    await stalled.node.client.refresh_view(deadline=soon())
+    stalled.fill_disk()
+    with pytest.raises(Unavailable, match=r"was committed, but .*no space left"):
+        await call()
+
+
+async def test_refusal_names_no_commit_of_another_call_or_one_that_has_arrived(stalled):
+    meta, command = stalled.node.client, SetSetting(name="unused", value="1")
+    await meta.control(command, deadline=soon())
+    await meta.refresh_view(deadline=soon())
+    stalled.fill_disk()
+    await asyncio.gather(meta.control(command, deadline=soon()))  # in a task of its own
+    with pytest.raises(Unavailable, match=r"^this node's .*no space left"):
+        await meta.refresh_view(deadline=soon())
+
+
 async def test_gateway_worker_is_refused_early(stalled):
     metadata = Mock(host=stalled.node.host, client=stalled.node.client, **{"databases.generation_number": lambda _: 1})
     handler = WorkerRpcHandler(
         Mock(), metadata, Mock(), Mock(), Mock(), Mock(), running=Mock(), await_first_check=Mock()
     )
     handlers, counters = handler.handlers(Mock(spawn=lambda work, **_: work.close() or Mock())), Mock()
-    line = Mock(call=lambda verb, group, payload, deadline: handlers[verb](IpcCall(group, payload, deadline)))
+
+    def call_daemon(verb, group, payload, deadline):
+        return asyncio.Task(handlers[verb](IpcCall(group, payload, deadline)), context=contextvars.Context())
+
+    line = Mock(call=call_daemon)
     daemon = DaemonPeer(line, counters, Mock())
     copy = DaemonFreshness(ConsensusProxy(Mock(), daemon, Mock(), Mock()), daemon, CLOCK)
     await copy.refresh(soon())
     counters.look.assert_called()
     stalled.fill_disk()
-    await stalled.leader.set_bucket_document(BUCKET, "cors", b"unseen", fenced=False, deadline=soon())
+    await asyncio.gather(stalled.leader.set_bucket_document(BUCKET, "cors", b"unseen", fenced=False, deadline=soon()))
     async with asyncio.timeout(PATIENCE_SECONDS / 2):
         with pytest.raises(Unavailable, match="no space left"):
+            await copy.refresh(soon())
+        copy.note_commit()
+        with pytest.raises(Unavailable, match=r"^a change was committed, but this node's"):
             await copy.refresh(soon())
 
 

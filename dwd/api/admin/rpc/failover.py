@@ -80,7 +80,7 @@ class FailoversServicer(Servicer, failover_pb2_grpc.FailoversServicer):
         """
         failover = self._context.regions.failover
         if request.force and (region := await override_catch_up(failover, request.name)) is not None:
-            await self._context.meta.freshness.refresh_after_commit(self._context.deadline())
+            await self._context.meta.refresh_view(deadline=self._context.deadline())
             if region.takes_writes:
                 return _describe_health(await failover.read_health_matrix(), region)
         if (

@@ -41,7 +41,7 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         if (old := stored.attributes.get(DOCUMENT, "")) != document:
             require_seen(old, request.seen_sha256, f"policy {request.name}")
             await iam.put_entity(self._context, stored, {DOCUMENT: document})
-            await self._refresh_after_commit()
+            await self._refresh_view()
         reply = self._describe_policy(request.name)
         reply.sha256 = hash_seen(document)
         policy = await read_policy_to_store(self._context.meta, document.encode(), None)
@@ -90,7 +90,7 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
             attributes |= iam.encode_group_state(self._context, enabled=False)
         members = await self._build_link_edits(Entity.USER, Entity.GROUP.reference(request.name), request.users)
         replaced = await iam.create_entity(self._context, Entity.GROUP, request.name, attributes, *members)
-        await self._refresh_after_commit()
+        await self._refresh_view()
         reply = self._describe_group(request.name)
         reply.lost_own_buckets.extend(replaced)
         return reply
@@ -105,7 +105,7 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
             state = iam.encode_group_state(self._context, enabled=request.enabled)
             edits.append(build_edit(Entity.GROUP, request.name, state))
         replaced = await iam.commit_iam_edits(self._context, *edits)
-        await self._refresh_after_commit()
+        await self._refresh_view()
         reply = self._describe_group(request.name)
         reply.lost_own_buckets.extend(replaced)
         return reply
@@ -124,7 +124,7 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         }
         trusted = await self._build_link_edits(Entity.USER, Entity.ROLE.reference(request.name), request.users)
         await iam.create_entity(self._context, Entity.ROLE, request.name, attributes, *trusted)
-        await self._refresh_after_commit()
+        await self._refresh_view()
         return self._describe_role(request.name)
 
     async def GetIamRole(self, request: pb.IamName, context: Context) -> pb.IamRole:
@@ -150,7 +150,7 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         trusted = await self._build_link_edits(Entity.USER, reference, request.add_users, request.remove_users)
         edit = role.build_edit(changes) if request.claims else build_edit(Entity.ROLE, request.name, changes)
         await iam.commit_iam_edits(self._context, edit, *trusted)
-        await self._refresh_after_commit()
+        await self._refresh_view()
         return self._describe_role(request.name)
 
     async def DeleteIamRole(self, request: pb.IamName, context: Context) -> pb.DeleteIamReply:
@@ -190,7 +190,7 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         await iam.put_entity(self._context, provider, attributes)
         if stored and (stored.get(entities.ISSUER) != request.issuer or attributes[entities.KEYS]):  # it signs out
             await SingleSignOn(self._context).disable(request.name, by=str(peer_of(context)))
-        await self._refresh_after_commit()
+        await self._refresh_view()
         reply = self._describe_provider(request.name)
         if attributes[entities.AUTHORITY] and not request.authority:
             reply.keep_authority = True
@@ -227,7 +227,7 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         else:
             _ = await iam.read_entity(self._context, Entity.PROVIDER, name)
             await sign_on.disable(name, by=by)
-            await self._refresh_after_commit()
+            await self._refresh_view()
         return self._describe_provider(name)
 
     async def GetAccessKey(self, request: pb.GetAccessKeyRequest, context: Context) -> admin_pb2.AccessKey:
@@ -256,7 +256,7 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         if not edits:
             raise InvalidArgument("iam.nobody", "a user, a group or a role is required", hint="name at least one")
         replaced = await iam.commit_iam_edits(self._context, *edits)
-        await self._refresh_after_commit()
+        await self._refresh_view()
         reply = self._describe_policy(request.name)
         reply.lost_own_buckets.extend(replaced)
         return reply
@@ -275,7 +275,7 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         await iam.commit_iam_edits(
             self._context, *(own_buckets.build_attachment(name, present=present) for name in names)
         )
-        await self._refresh_after_commit()
+        await self._refresh_view()
         return await self._describe_own_buckets()
 
     async def _describe_own_buckets(self) -> pb.IamPolicy:
@@ -319,9 +319,6 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
 
     async def _refresh_view(self) -> None:
         await self._context.meta.refresh_view(deadline=self._context.deadline())
-
-    async def _refresh_after_commit(self) -> None:
-        await self._context.meta.freshness.refresh_after_commit(self._context.deadline())
 
     def _list_linked_entities(self, kind: Entity, reference: str) -> list[str]:
         return self._context.meta.view.iam_names(kind, reference)

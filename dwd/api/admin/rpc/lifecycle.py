@@ -177,7 +177,7 @@ async def set_quota(
             if error.code != "meta.quota_changed":
                 raise
     record_audit_change("quota", before, quota)
-    await meta.freshness.refresh_after_commit(deadline)
+    await meta.refresh_view(deadline=deadline)
     return await read_quota(context, holder, name, all_regions=all_regions)
 
 

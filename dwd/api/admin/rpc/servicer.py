@@ -199,7 +199,7 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
         user = await users.create_user(
             self._context, request.name, admin=request.admin, no_new_buckets=request.no_new_buckets
         )
-        await self._context.meta.freshness.refresh_after_commit(self._context.deadline())
+        await self._context.meta.refresh_view(deadline=self._context.deadline())
         return _describe_user(self._context.meta.view, user, {})
 
     async def SetUser(self, request: pb.SetUserRequest, context: Context) -> pb.User:
@@ -218,7 +218,7 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
             minio_compatible=minio_compatible,
             iam_api=request.iam_api if request.HasField("iam_api") else None,
         )
-        await self._context.meta.freshness.refresh_after_commit(self._context.deadline())
+        await self._context.meta.refresh_view(deadline=self._context.deadline())
         return _describe_user(self._context.meta.view, user, await self._read_last_key_uses())
 
     async def DeleteUser(self, request: pb.DeleteUserRequest, context: Context) -> pb.DeleteUserReply:
@@ -273,7 +273,7 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
         enabled = request.enabled if request.HasField("enabled") else None
         row = await users.set_access_key(self._context, request.id, enabled=enabled)
         if enabled is not None:
-            await self._context.meta.freshness.refresh_after_commit(self._context.deadline())
+            await self._context.meta.refresh_view(deadline=self._context.deadline())
         return key_message(self._context.meta.view, row, await self._read_last_key_uses())
 
     async def DeleteAccessKey(self, request: pb.DeleteAccessKeyRequest, context: Context) -> pb.DeleteAccessKeyReply:

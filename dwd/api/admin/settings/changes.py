@@ -14,7 +14,7 @@ from dwd.api.admin.settings.names import format_setting_key, format_stored_value
 from dwd.api.admin.settings.needed_versions import require_supported
 from dwd.api.admin.settings.snapshot import Snapshot, read_snapshot
 from dwd.api.plugins.registry import CATALOGUE
-from dwd.base.errors import Busy, Conflict, InvalidArgument, NotFound, Unavailable
+from dwd.base.errors import Busy, Conflict, InvalidArgument, NotFound
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, NodeId, RegionId, stamp_ms
 from dwd.base.remarks import sanitize_remark
@@ -201,13 +201,7 @@ async def _commit(context: AdminContext, plan: Plan, *, by: str, reason: str) ->
         receipts = [await meta.control(command, deadline=context.deadline()) for command in commands]
     for key, text in proposal.edits.items():
         record_audit_change(key, proposal.before.setting(key), text)
-    try:
-        await meta.refresh_view(deadline=context.deadline())
-    except Unavailable as error:
-        message = f"the settings were changed, but {error.message}"
-        raise Unavailable(
-            error.code, message, hint="run `dwctl settings history` on another node to see the change"
-        ) from error
+    await meta.refresh_view(deadline=context.deadline())
     return receipts[0].count
 
 
