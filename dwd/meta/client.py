@@ -21,6 +21,7 @@ from dwd.base.notifications import KIND as NOTIFICATION
 from dwd.base.notifications import RequestOrigin
 from dwd.meta import bucket_settings, deletion, foreign_blocks, listings
 from dwd.meta.backlog_counter import BacklogCounter, ShardLag
+from dwd.meta.commit_notes import note_commit
 from dwd.meta.core.apply import Checkpoint, Envelope
 from dwd.meta.core.audit.commands import FOUNDED_KIND, TrailCommand
 from dwd.meta.core.control.commands import (
@@ -151,7 +152,7 @@ class MetaClient:
                 receipt = await self._proposer.propose(CONTROL_GROUP, audited, deadline=deadline, fence=fence)
         else:
             receipt = await self._proposer.propose(CONTROL_GROUP, command, deadline=deadline, fence=fence)
-        self._freshness.note_commit()
+        note_commit()
         return receipt
 
     async def keyed(
@@ -220,8 +221,8 @@ class MetaClient:
         """Waits until `view` has every acknowledged change.
 
         `read` does not ensure that, because a lagging node forwards the query to another node. Raises Unavailable, and
-        does so early if this node cannot apply changes. After a commit of the current task, the error says that the
-        change was made. A caller that does not read the view afterward uses `Freshness.refresh_or_expire` instead.
+        does so early if this node cannot apply changes. After a commit, a caller that does not read the view uses
+        `Freshness.refresh_or_expire` instead. For other callers, `report_commits` makes the error name the commit.
         """
         await self._freshness.refresh(deadline)
 

@@ -15,7 +15,6 @@ confirmation therefore also expires by the wall clock. If the wall clock jumps, 
 
 import asyncio
 from collections.abc import Callable
-from contextvars import ContextVar
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, NotFound, Unavailable
@@ -55,13 +54,10 @@ START_SECONDS = 5.0
 During this period, callers wait for the first confirmation while other nodes reconnect.
 """
 STARVED_AGE_SECONDS, STARVED_LAG_SECONDS = 2.0, 0.1
-STALE = "meta.control_stale"
 HINT = (
     "use another node and run `dwctl why cluster`; if most voters are permanently lost, run `dwctl cluster "
     "recover plan`"
 )
-_committed_at = ContextVar("committed_at", default=float("-inf"))
-"""The monotonic time at which the control group last acknowledged a command of the current task."""
 
 
 class Freshness:
@@ -101,7 +97,7 @@ class Freshness:
         Call this after reading the replica, with no await in between, so that the bound applies to what was read.
         """
         if not self.is_fresh():
-            raise self._make_error(self._reason())
+            raise Unavailable("meta.control_stale", self._reason(), hint=HINT)
 
     async def ensure(self) -> None:
         """Waits for a stale replica to be confirmed current. Raises Unavailable meta.control_stale if it stays stale.
@@ -140,7 +136,7 @@ class Freshness:
         while not await self._confirm_freshness(min(seconds, deadline - self._clock.monotonic())):
             now = self._clock.monotonic()
             if now + AGAIN_SECONDS >= deadline or (now + AGAIN_SECONDS - began >= WAIT_SECONDS and self._is_hindered()):
-                raise self._make_error(self._reason())
+                raise Unavailable("meta.control_stale", self._reason(), hint=HINT)
             await asyncio.sleep(AGAIN_SECONDS)
             # Each attempt may take longer, or a copy that is always some seconds behind would never pass.
             seconds = ANSWER_SECONDS + now - began
@@ -157,10 +153,6 @@ class Freshness:
                 return
             await asyncio.sleep(AGAIN_SECONDS)
 
-    def note_commit(self) -> None:
-        """Makes the current task's errors say that it has committed a change, until the replica is known to have it."""
-        _committed_at.set(self._clock.monotonic())
-
     def age_seconds(self) -> float | None:
         """Returns an upper bound on the replica's staleness, or None if it has not been confirmed since startup."""
         if self._confirmed is None:
@@ -176,12 +168,6 @@ class Freshness:
     def is_starved(self, loop_lag_seconds: Callable[[], float]) -> bool:
         """Returns whether confirmations are overdue while the event loop is lagging."""
         return (self.age_seconds() or 0) > STARVED_AGE_SECONDS and loop_lag_seconds() >= STARVED_LAG_SECONDS
-
-    def _make_error(self, reason: str) -> Unavailable:
-        if _committed_at.get() > (self._confirmed[0] if self._confirmed else float("-inf")):
-            message = f"a change was committed, but {reason}"
-            return Unavailable(STALE, message, hint="check the result on another node")
-        return Unavailable(STALE, reason, hint=HINT)
 
     def _has_usable_leader(self) -> bool:
         status = self._host.status(CONTROL_GROUP)

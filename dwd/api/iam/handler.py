@@ -17,6 +17,7 @@ from dwd.api.s3.exchange import Exchange, Reply
 from dwd.api.s3.sts.dispatch import render_iam_document
 from dwd.base.errors import Busy, Conflict, InvalidArgument
 from dwd.base.redaction import REDACTED, redact_text
+from dwd.meta.commit_notes import report_commits
 from dwd.net.middleware.request import Effect, Request
 from dwd.objects.authentication import Credential
 from dwd.objects.s3protocol.xml_write import element
@@ -62,13 +63,14 @@ class IamApi:
         deadline = self._context.deadline()
         async with self._changing:
             await self._context.meta.freshness.ensure()  # the view may have expired during the wait
-            while self._context.clock.monotonic() < deadline:
-                try:
-                    return await run(call)
-                except Conflict as error:
-                    if error.code != "iam.changed":
-                        raise
-                await self._context.meta.refresh_view(deadline=deadline)
+            with report_commits():
+                while self._context.clock.monotonic() < deadline:
+                    try:
+                        return await run(call)
+                    except Conflict as error:
+                        if error.code != "iam.changed":
+                            raise
+                    await self._context.meta.refresh_view(deadline=deadline)
         raise Busy("s3.slow_down", "too many changes are waiting", hint="try again")
 
 

@@ -4,7 +4,6 @@ A request succeeds through another node, or is refused before its deadline and c
 """
 
 import asyncio
-import contextvars
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, replace
 from functools import partial
@@ -15,6 +14,7 @@ import pytest
 
 from dwd.api.admin import iam, users
 from dwd.api.admin.rpc.iam import IamServicer
+from dwd.api.admin.rpc.middleware import calls
 from dwd.api.admin.single_sign_on import SingleSignOn
 from dwd.api.iam.handler import IamApi
 from dwd.base import notifications
@@ -31,6 +31,8 @@ from dwd.meta.core.control.iam.entities import FROM_LDAP, LDAP_LOGIN, LDAP_SUSPE
 from dwd.meta.core.control.rows import BucketState, TokenRole
 from dwd.meta.replicated.records import DEFAULT, ReplicatedRecords
 from dwd.meta.trash.buckets import list_deleted_buckets
+from dwd.net.middleware.chain import Middleware
+from dwd.net.middleware.request import Interface, Request
 from dwd.node.gateway_workers.daemon.rpc_handler import WorkerRpcHandler
 from dwd.node.gateway_workers.worker.metadata import ConsensusProxy, DaemonFreshness, DaemonPeer
 from dwd.node.processes.calls import IpcCall
@@ -83,6 +85,14 @@ class Stalled:
 
     def _refuse(self, _entries):
         raise NoSpace("t.full", "no space left on its disk")
+
+
+def build_request():
+    return calls.build_request(Request(door=Interface.GRPC, id="1"), "Admin/CreateUser")
+
+
+async def call_admin(method):
+    return await calls.run_unary(Middleware(), build_request(), iam_pb2.IamName(), lambda _: method())
 
 
 @pytest.fixture
@@ -191,7 +201,7 @@ async def test_reply_that_needs_the_view_is_an_error_that_names_the_commit(stall
     stalled.fill_disk()
     request = iam_pb2.IamGroup(name="readers", policies=["readonly"])
     with pytest.raises(Unavailable, match=r"was committed, but .*no space left"):
-        await IamServicer(stalled.build_admin_context()).CreateIamGroup(request, None)
+        await call_admin(partial(IamServicer(stalled.build_admin_context()).CreateIamGroup, request, None))
     await stalled.read_stored()
     assert stalled.leader.view.iam_attributes(Entity.GROUP, "readers")
 
@@ -224,9 +234,8 @@ async def issue_token(stalled):
 
 async def unmap_people(stalled):
     context, mapped = stalled.build_admin_context(), {LDAP_LOGIN: "ann", "policy:readonly": FROM_LDAP}
-    for name in ("ann", "bob"):
-        await users.create_user(context, name, admin=False)
-        await iam.commit_iam_edits(context, build_edit(Entity.USER, name, mapped))
+    await users.create_user(context, "ann", admin=False)
+    await iam.commit_iam_edits(context, build_edit(Entity.USER, "ann", mapped))
     return LdapStore(context).unmap_people
 
 
@@ -240,23 +249,53 @@ async def sync_people(stalled):
 @pytest.mark.parametrize(
     "prepare", [restore_deleted_bucket, delete_user_with_grant, create_role, issue_token, unmap_people, sync_people]
 )
-async def test_call_of_several_steps_stops_and_names_its_commit(stalled, prepare, monkeypatch):
-    monkeypatch.setattr("dwd.features.ldap.store.USERS_PER_PAGE", 1)
+async def test_call_of_several_steps_stops_and_names_its_commit(stalled, prepare):
     call = await prepare(stalled)
     await stalled.node.client.refresh_view(deadline=soon())
     stalled.fill_disk()
     with pytest.raises(Unavailable, match=r"was committed, but .*no space left"):
-        await call()
+        await call_admin(call)
 
 
-async def test_refusal_names_no_commit_of_another_call_or_one_that_has_arrived(stalled):
+async def test_nested_call_names_a_commit_once_even_if_it_has_arrived(stalled):
     meta, command = stalled.node.client, SetSetting(name="unused", value="1")
-    await meta.control(command, deadline=soon())
-    await meta.refresh_view(deadline=soon())
-    stalled.fill_disk()
-    await asyncio.gather(meta.control(command, deadline=soon()))  # in a task of its own
-    with pytest.raises(Unavailable, match=r"^this node's .*no space left"):
+
+    async def change():
+        await call_admin(partial(meta.control, command, deadline=soon()))
         await meta.refresh_view(deadline=soon())
+        stalled.fill_disk()
+        await stalled.leader.checkpoint(CONTROL_GROUP, deadline=soon())
+        await meta.refresh_view(deadline=soon())
+
+    with pytest.raises(Unavailable, match=r"^a change was committed, but this node's"):
+        await call_admin(partial(call_admin, change))
+
+
+async def test_refusal_names_no_commit_that_preceded_the_method(stalled):
+    stalled.fill_disk()
+    await stalled.node.client.control(SetSetting(name="unused", value="1"), deadline=soon())
+    with pytest.raises(Unavailable, match=r"^this node's .*no space left"):
+        await call_admin(partial(stalled.node.client.refresh_view, deadline=soon()))
+
+
+async def test_later_step_of_a_stream_names_its_commit(stalled):
+    async def recover(_message):
+        yield iam_pb2.IamName()
+        await stalled.node.client.control(SetSetting(name="unused", value="1"), deadline=soon())
+        await stalled.node.client.refresh_view(deadline=soon())
+
+    replies = calls.run_server_stream(Middleware(), build_request(), iam_pb2.IamName(), recover)
+    stalled.fill_disk()
+    await anext(replies)
+    with pytest.raises(Unavailable, match="was committed, but"):
+        await anext(replies)
+
+
+async def test_iam_api_names_its_commit(stalled):
+    create = await create_role(stalled)
+    stalled.fill_disk()
+    with pytest.raises(Unavailable, match="was committed, but"):
+        await IamApi(stalled.build_admin_context()).run_change(lambda _: create(), None)
 
 
 async def test_gateway_worker_is_refused_early(stalled):
@@ -265,22 +304,15 @@ async def test_gateway_worker_is_refused_early(stalled):
         Mock(), metadata, Mock(), Mock(), Mock(), Mock(), running=Mock(), await_first_check=Mock()
     )
     handlers, counters = handler.handlers(Mock(spawn=lambda work, **_: work.close() or Mock())), Mock()
-
-    def call_daemon(verb, group, payload, deadline):
-        return asyncio.Task(handlers[verb](IpcCall(group, payload, deadline)), context=contextvars.Context())
-
-    line = Mock(call=call_daemon)
+    line = Mock(call=lambda verb, group, payload, deadline: handlers[verb](IpcCall(group, payload, deadline)))
     daemon = DaemonPeer(line, counters, Mock())
     copy = DaemonFreshness(ConsensusProxy(Mock(), daemon, Mock(), Mock()), daemon, CLOCK)
     await copy.refresh(soon())
     counters.look.assert_called()
     stalled.fill_disk()
-    await asyncio.gather(stalled.leader.set_bucket_document(BUCKET, "cors", b"unseen", fenced=False, deadline=soon()))
+    await stalled.leader.set_bucket_document(BUCKET, "cors", b"unseen", fenced=False, deadline=soon())
     async with asyncio.timeout(PATIENCE_SECONDS / 2):
         with pytest.raises(Unavailable, match="no space left"):
-            await copy.refresh(soon())
-        copy.note_commit()
-        with pytest.raises(Unavailable, match=r"^a change was committed, but this node's"):
             await copy.refresh(soon())
 
 

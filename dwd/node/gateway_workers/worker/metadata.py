@@ -11,12 +11,12 @@ import asyncio
 from collections.abc import Callable
 
 from dwd.base.clock import Clock
-from dwd.base.errors import NotFound, NotLeader, Unavailable
+from dwd.base.errors import NotFound, NotLeader
 from dwd.base.ids import CONTROL_GROUP, GroupId, LogIndex, NodeId
 from dwd.meta import codec
 from dwd.meta.core.outcome import Outcome, decode_outcome
 from dwd.meta.core.query import Query
-from dwd.meta.freshness import STALE, Freshness
+from dwd.meta.freshness import Freshness
 from dwd.meta.local import Consensus
 from dwd.meta.proposer import require_conclusive
 from dwd.meta.store.guest import GuestDatabases
@@ -162,12 +162,7 @@ class DaemonFreshness(Freshness):
 
     async def refresh(self, deadline: float) -> None:
         """Lets the daemon wait, because only it knows whether the replica can apply entries."""
-        try:
-            await self._daemon.call(Verb.REFRESH, CONTROL_GROUP, deadline=deadline)
-        except Unavailable as error:
-            if error.code != STALE:
-                raise
-            raise self._make_error(error.message) from error
+        await self._daemon.call(Verb.REFRESH, CONTROL_GROUP, deadline=deadline)
 
     def _reason(self) -> str:
         """Returns the message that explains why the control state is stale."""

@@ -9,6 +9,7 @@ from google.protobuf.message import Message
 from dwd.api.admin.rpc.middleware.fields import encode_audited_fields
 from dwd.api.plugins.access import EVERYBODY, PREFIX
 from dwd.api.plugins.registry import METHODS
+from dwd.meta.commit_notes import report_commits
 from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.current import bind_request
 from dwd.net.middleware.request import OF_OBJECTS, Effect, Request
@@ -71,7 +72,7 @@ async def run_unary(
     """Runs a unary method inside the middleware chain. Raises whatever the middleware or the method raises."""
     populate_request(request, message)
     async with middleware.wrap_request(request):
-        with bind_request(middleware, request):
+        with bind_request(middleware, request), report_commits():
             return await behaviour(message)
 
 
@@ -93,7 +94,7 @@ async def run_client_stream(
     if first is not None:
         populate_request(request, first)
     async with middleware.wrap_request(request):
-        with bind_request(middleware, request):
+        with bind_request(middleware, request), report_commits():
             return await behaviour(replay())
 
 
@@ -107,12 +108,12 @@ async def run_server_stream(
     populate_request(request, message)
     async with aclosing(behaviour(message)) as answers:
         async with middleware.wrap_request(request):
-            with bind_request(middleware, request):
-                first = await anext(answers, None)
-        if first is not None:
-            yield first
-            async for answer in answers:
-                yield answer
+            with bind_request(middleware, request), report_commits():
+                answer = await anext(answers, None)
+        while answer is not None:
+            yield answer
+            with report_commits():
+                answer = await anext(answers, None)
 
 
 def _get_target(message: Message, name: str) -> str:

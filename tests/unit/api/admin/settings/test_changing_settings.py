@@ -22,6 +22,7 @@ from dwd.base.errors import Conflict, DwError, InvalidArgument, NotFound, Safety
 from dwd.base.ids import NodeId
 from dwd.base.settings.declaration import Level, Setting
 from dwd.base.settings.kinds import Whole
+from dwd.meta.commit_notes import report_commits
 from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
 from dwd.net.rpc.guard import bind_caller
 from dwd.objects.settings import DEFAULT_ENCRYPTION
@@ -223,7 +224,7 @@ async def test_change_is_judged_anew_when_another_setting_changed_meanwhile(
 async def test_lagging_node_reports_the_change_instead_of_its_old_value(desk: Desk, monkeypatch) -> None:
     lags_after_the_commit = AsyncMock(side_effect=[None, Unavailable("meta.control_stale", "it lags"), None])
     monkeypatch.setattr(desk.context.meta, "refresh_view", lags_after_the_commit)
-    with bind_caller(operator("ann")), pytest.raises(Unavailable, match="were changed, but it lags"):
+    with bind_caller(operator("ann")), pytest.raises(Unavailable, match="committed, but it lags"), report_commits():
         await DevicesServicer(desk.context).SetScrubPeriod(devices_pb2.SetScrubPeriodRequest(days=2), desk.context)
     assert len(await desk.history()) == 1
 
