@@ -130,8 +130,7 @@ def test_node_goes_on_when_the_last_batch_of_its_log_is_torn(cluster: Cluster, s
 
 @pytest.mark.campaign
 def test_replica_is_seeded_anew_when_bits_flip_inside_its_log(cluster: Cluster, stored: dict[str, int]) -> None:
-    node = voter(cluster)
-    replicas = {replica_of(cluster, node, kind) for kind in ("control", "shard")}
+    node, replicas = voter(cluster), replicas_in(cluster)  # the damage may hit the audit group too
     more(cluster, stored, "rot")
     cluster.act("stop", node)
     log = segments(cluster, node)[-1]

@@ -16,7 +16,6 @@ from uuid import NAMESPACE_X500, uuid5
 import apsw
 import pytest
 
-from dwctl import manual
 from dwctl.dev.layout import free_ports
 from dwd.meta.core.control.iam.entities import FROM_LDAP, LDAP_LOGIN, Entity
 from dwd.meta.core.control.rows import Standing
@@ -125,9 +124,7 @@ def test_commands_explain_a_sign_in_and_refuse_mistakes(site: Site, slapd: Slapd
     steps = {step["name"]: step["detail"] for step in site.do("ldap", "test", "ann")["steps"]}
     assert (steps["user"], steps["S3 access"], steps["operator"]) == (user_of("ann"), "policy readwrite", "admin")
     text = run("dwctl.main", "ldap", "test", "ann", env=site.cluster.env).good().out
-    assert text.partition("\n")[2] in manual.read_markdown(
-        manual.resolve_topic("sign-in-with-ldap-or-active-directory")
-    ), text
+    assert text.endswith("ok       S3 access  policy readwrite\nok       operator   admin\nann can sign in\n"), text
     dwctl = site.cluster.dwctl
     for text, refused in {
         "is mapped": dwctl("ldap", "test", "guest"),
