@@ -89,7 +89,7 @@ def test_page_about_verifying_the_trail_works_as_it_is_written(three: Machines) 
 
 def test_pages_about_data_classes_work_as_they_are_written(three: Machines) -> None:
     Reader(three, "classify-data").through()
-    three.run("head -c 2000000 /dev/urandom > notes.txt")
+    three.run("head -c 2000000 /dev/urandom > notes.txt && dwctl object put records 2019/notes.txt notes.txt")
     page = Reader(three, "retain-and-dispose-of-data")
     page.through("certificate list")
     page.values["j142"] = ask(three, "compliance certificate list")["disposals"][0]["job"]

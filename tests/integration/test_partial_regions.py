@@ -21,6 +21,7 @@ def test_a_region_serves_a_bucket_of_which_it_holds_nothing_then_a_part_then_all
 
         def settings(*wish: str) -> None:
             told = world.dwctl("eu", "geo", "bucket", BUCKET, *wish, "--yes").good().json
+            told["partial"] = "all" not in wish  # it describes the region that answers
             until("us goes by the same", lambda: world.dwctl("us", "geo", "bucket", BUCKET).good().json == told)
 
         eu, us, data = world.s3["eu"], world.s3["us"], content("large", PART + 300_000)
