@@ -289,7 +289,7 @@ def test_page_about_reinstalling_one_of_several_nodes_works_as_it_is_written(mac
 
 def test_pages_about_settings_and_history_work_as_they_are_written(three: Machines) -> None:
     for name in (
-        *("roll-back-a-setting", "change-a-setting", "change-the-tier"),
+        *("change-a-setting", "roll-back-a-setting", "change-the-tier"),
         *("find-out-what-happened", "find-out-why-something-waits", "set-a-survival-goal", "open-the-console"),
     ):
         Reader(three, name).through()

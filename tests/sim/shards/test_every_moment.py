@@ -20,6 +20,8 @@ async def harmed(world: ShardWorld, harm: str, moment: Moment, *, splits: bool) 
     started = world.operators.split(before[0], scripts.CUT) if splits else world.operators.merge(before[0])
     job = await scripts.over(world, started, None)
     await scripts.at_rest(world)
+    for node in world.nodes:
+        node.disk.die_after(1 << 60)  # or a crash that is still due would hit the start of the next job
     assert struck == [job]
     assert ended_well(job, harm), (moment, job)
     assert (world.shards() != before) == (Moment.CLOSED in job.moments), (moment, job)
