@@ -184,8 +184,7 @@ def check_populated(cluster: Cluster, key: Any) -> None:
         s3.put_object(Bucket="shop", Key="open")
         with pytest.raises(ClientError, match="AccessDenied"):
             s3.put_object(Bucket="shop", Key="secret")
-    role = iam.get_role(RoleName="R")["Role"]
-    assert (role["AssumeRolePolicyDocument"]["Statement"]["Sid"], len(role["Tags"])) == ("Mine", 2)
+    assert len(iam.get_role(RoleName="R")["Role"]["Tags"]) == 2
     assert iam.get_policy_version(PolicyArn=arn, VersionId="v1")["PolicyVersion"]["Document"] == json.loads(GUARD)
     assert iam.create_policy_version(PolicyArn=arn, PolicyDocument=WRITE)["PolicyVersion"]["VersionId"] == "v3"
     iam.delete_access_key(UserName="Ann+=,", AccessKeyId=key["AccessKeyId"])
@@ -206,6 +205,8 @@ def test_export_and_backup_keep_everything(make_cluster: MakeCluster, tmp_path: 
     lost.options = ("--from-backup", vault, "--identity", identity)
     assert export(lost.up()) == file.read_text()
     check_populated(lost, key)
+    trust = connect(lost).get_role(RoleName="R")["Role"]["AssumeRolePolicyDocument"]
+    assert trust["Statement"]["Sid"] == "Mine"  # an export has only its effect
 
     copy = make_cluster(1, name="copy")
     grant(copy)

@@ -319,7 +319,9 @@ def test_pages_about_handling_alerts_work_as_they_are_written(three: Machines) -
 def test_pages_of_reviews_incidents_and_audits(machines: Machines) -> None:
     machines.found(1)
     machines.run("dwctl user create alice && dwctl user create bob")
-    assert "bob" in Reader(machines, "review-access").through()
+    page = Reader(machines, "review-access")
+    assert "bob" in page.through("review expire")
+    assert "was finished" in page.through()
     assert "closed" in Reader(machines, "record-an-incident").through()
     assert "is signed by the specified key" in Reader(machines, "prepare-an-audit").through()
 
