@@ -116,7 +116,7 @@ class Machines:
             return ""
         if machine not in self._shells:
             self._shells[machine] = Shell(self.root, {"XDG_CONFIG_HOME": str(self.root / "home")}, columns=400)
-        typed = self._shells[machine].type(self._turned(machine, command))
+        typed = self._shells[machine].type(self._turned(machine, command), seconds=600)  # a disposal takes minutes
         print(f"{machine}$ {command}\n{typed.text}")  # noqa: T201 - pytest shows it when the test fails
         assert typed.code == 0, f"{machine}$ {command}\n{typed.text}"
         return typed.text

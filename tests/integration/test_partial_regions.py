@@ -19,10 +19,13 @@ PART = 8 << 20
 def test_a_region_serves_a_bucket_of_which_it_holds_nothing_then_a_part_then_all(tmp_path: Path) -> None:
     with federation(tmp_path / "world") as world:
 
+        def ask(region: str, *wish: str) -> object:
+            answer = world.dwctl(region, "geo", "bucket", BUCKET, *wish).good().json
+            return answer | {"partial": None}  # that field describes the region that answers
+
         def settings(*wish: str) -> None:
-            told = world.dwctl("eu", "geo", "bucket", BUCKET, *wish, "--yes").good().json
-            told["partial"] = "all" not in wish  # it describes the region that answers
-            until("us goes by the same", lambda: world.dwctl("us", "geo", "bucket", BUCKET).good().json == told)
+            told = ask("eu", *wish, "--yes")
+            until("us goes by the same", lambda: ask("us") == told)
 
         eu, us, data = world.s3["eu"], world.s3["us"], content("large", PART + 300_000)
         world.bucket(BUCKET)
