@@ -65,7 +65,7 @@ def test_one_recovery_finishes_the_job(make_cluster, nodes, verb, step, is_publi
         for name in stalling:  # of two nodes, the one that stops last hands its votes to the other
             processes[name] = restart_stalling(cluster, name, step, stack)
             cluster.wait_healthy()
-        cluster.dwctl(*job, "--no-wait").good()
+        until("every voter is recorded as up", lambda: cluster.dwctl(*job, "--no-wait").good())
         until("the job stalls", lambda: all(STALLED in cluster.log(name) for name in stalling))
         if is_published:
             until("the shard map has the new shards", lambda: list_shards(cluster) == [2, 3])
