@@ -338,6 +338,7 @@ def test_device_that_rots_and_vanishes_raises_alerts(alerts: AlertWatch, tmp_pat
     alerts.fires("FragmentsCorrupt", node="n1")
     alerts.fires("RepairsFailing")
     cluster.client("n1").delete_object(Bucket="bare", Key="k")
+    alerts.do("trash", "purge", "bare", "--yes")  # which would keep the lost block
     cluster.dwctl("heal", "retry", "--all")
     shutil.move(cluster.device("n1"), tmp_path / "away")
     alerts.fires("DeviceFailed", node="n1")
