@@ -10,8 +10,6 @@ from dataclasses import dataclass
 
 from dwd.base.errors import Unavailable
 
-_HINT = "check the result on another node"
-
 
 @dataclass(slots=True)
 class _Note:
@@ -34,8 +32,9 @@ def report_commits() -> Iterator[None]:
     try:
         yield
     except Unavailable as error:
-        if note.has_committed and error.code == "meta.control_stale" and error.hint != _HINT:
-            error.message, error.hint = f"a change was committed, but {error.message}", _HINT
+        if note.has_committed and error.code == "meta.control_stale" and "committed" not in error.fields:
+            error.message = f"a change was committed, but {error.message}"
+            error.hint, error.fields["committed"] = "check the result on another node", True
         raise
     finally:
         _note.reset(token)

@@ -240,6 +240,8 @@ def s3_error(error: DwError) -> S3Error:
         return S3Error(mapped.code, mapped.status, f"{error.message}; {error.hint}") if names_remedy else mapped
     if isinstance(error, errors.OutcomeUnknown) and error.fields.get("errno") == "ENOSPC":
         return S3Error("ServiceUnavailable", 503, "The storage is full. The request may still take effect later.")
+    if isinstance(error, errors.Unavailable) and error.fields.get("committed"):
+        return S3Error("ServiceUnavailable", 503, "A change was committed. Check the result on another node.")
     # Clients show only the message, and it has to name the control and the remedy.
     if error.code.startswith("approval.") or (
         isinstance(error, errors.PermissionDenied) and error.code.startswith((REFUSAL, "classification.", "crypto."))

@@ -17,6 +17,8 @@ from dwd.api.admin.rpc.iam import IamServicer
 from dwd.api.admin.rpc.middleware import calls
 from dwd.api.admin.single_sign_on import SingleSignOn
 from dwd.api.iam.handler import IamApi
+from dwd.api.s3.minio.endpoints import render_admin_error
+from dwd.api.s3.sts.dispatch import render_iam_error
 from dwd.base import notifications
 from dwd.base.errors import NoSpace, Unavailable
 from dwd.base.ids import CONTROL_GROUP
@@ -294,8 +296,10 @@ async def test_later_step_of_a_stream_names_its_commit(stalled):
 async def test_iam_api_names_its_commit(stalled):
     create = await create_role(stalled)
     stalled.fill_disk()
-    with pytest.raises(Unavailable, match="was committed, but"):
+    with pytest.raises(Unavailable) as refused:
         await IamApi(stalled.build_admin_context()).run_change(lambda _: create(), None)
+    for render in (render_iam_error, render_admin_error):
+        assert b"A change was committed" in render(refused.value, "1")[1]
 
 
 async def test_gateway_worker_is_refused_early(stalled):
