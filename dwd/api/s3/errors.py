@@ -249,10 +249,7 @@ def s3_error(error: DwError) -> S3Error:
         return S3Error("AccessDenied", 403, f"{error.message}; {error.hint}")
     if is_fixed_limit_error(error):
         return S3Error("InvalidRequest", 400)
-    for kind, answer in BY_KIND:
-        if isinstance(error, kind):
-            return answer
-    return _INTERNAL
+    return next((answer for kind, answer in BY_KIND if isinstance(error, kind)), _INTERNAL)
 
 
 def error_document(error: DwError, answer: S3Error, *, resource: str, request_id: str) -> bytes:
