@@ -63,8 +63,9 @@ async def test_restore_from_the_trash_leaves_the_key_to_the_client(world: World,
     await eu.put("k", b"old")
     await eu.delete("k")
     await world.converge()
+    step = await plan_restore(eu)  # a plan that has seen the client's object would not be applied
     await us.put("k", b"client", precondition=ABSENT)
-    assert await restore(eu, await plan_restore(eu)) is Outcome.KEY_EXISTS
+    assert await restore(eu, step) is Outcome.KEY_EXISTS
     assert await read_everywhere(world) == {b"client"}
 
 
