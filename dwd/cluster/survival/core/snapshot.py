@@ -74,6 +74,10 @@ class SurvivalSnapshot:
         up = frozenset(row.node for row in self.topology.nodes if row.liveness is Liveness.UP)
         return up if self.nodes is None else up.intersection(self.nodes)
 
+    def list_silent_devices(self) -> list[DeviceId]:
+        """Returns the devices that are marked as up, and did not respond in time."""
+        return [one.device for one in self.devices if one.health is DeviceHealth.UP and one.device not in self.spaces]
+
     def list_uncounted_losses(self, *, is_counting: bool) -> list[str]:
         """Returns why blocks may lack fragments that no count includes. `is_counting` is whether a count is due."""
         up = {view.device for view in self.devices if view.health is DeviceHealth.UP}

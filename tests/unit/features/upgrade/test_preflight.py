@@ -6,19 +6,21 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock, MagicMock
 
 import pytest
 
 from dwd.api.admin.rpc.snapshot import decode_snapshot
 from dwd.api.admin.snapshot import ClusterSnapshot, NodeSnapshot
 from dwd.base.errors import DwError, InvalidArgument, SafetyRefused, Unavailable
-from dwd.base.ids import NodeId
+from dwd.base.ids import NodeId, hex_id
 from dwd.base.installation import Fitness, Installation
 from dwd.base.policy import Goal, Policy, Tier
 from dwd.base.releases import Release, Series
 from dwd.base.slo.objectives import Unit, default_objectives
 from dwd.base.units import DAY_SECONDS, GIB
 from dwd.cluster.decommission.gather import Survey
+from dwd.cluster.survival.assessor import Assessor
 from dwd.cluster.survival.core.goals import BucketGoal, GoalState, GoalStatus
 from dwd.features.diagnosis.core.machine import Disk
 from dwd.features.slo.core.budgets import BudgetStatus
@@ -275,3 +277,16 @@ async def test_nodes_are_examined_in_turn_unless_that_takes_too_long(seconds: in
     rows: Any = [SimpleNamespace(name=name) for name in ("n1", "n2", "n3")]
     await gathering.inspect_nodes(rows, NEW, switcher, fetches=False)
     assert [one - began[0] for one in began] == pytest.approx(starts)
+
+
+@pytest.mark.parametrize("missed", [1, 2])
+@virtual
+async def test_busy_disks_are_asked_twice_and_then_named(missed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    whole = site().picture()
+    answering, *busy = sorted(whole.spaces)
+    pictures = iter([*[replace(whole, spaces={answering: whole.spaces[answering]})] * missed, whole])
+    monkeypatch.setattr(Assessor, "picture", AsyncMock(side_effect=pictures))
+    monkeypatch.setattr(gathering, "iter_pages_with_goal", lambda _view: MagicMock())
+    survey = MagicMock(aside=AsyncMock(side_effect=lambda work: work()))
+    _, found = await gathering.Preflight(survey=survey, dr=MagicMock(), vitals=World())._check_survival()
+    assert (found.passed, f"no response from device {hex_id(busy[0])}" in found.text) == (missed == 1, missed == 2)
