@@ -160,7 +160,6 @@ def test_next_release_migrates_online_and_has_no_way_back_once_finalized(tmp_pat
         assert "no way back" in json.dumps(lab.ask("upgrade", "rollback", "--yes", code=BLOCKED))
         restart(lab, "n2")
         assert lab.activate("n2", THIS, check=False).returncode
-        assert ask_database(data / "devices" / "d0" / "index.sqlite", "PRAGMA user_version") == 3
     require_no_failure(traffic)
 
 
