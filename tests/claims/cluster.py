@@ -1,9 +1,11 @@
 """Draws one cluster and a short history from a seed, and tests what that cluster claims."""
 
 import re
+import time
 from random import Random  # noqa: TID251 - seeded, in a test
 
 from dwd.base.units import MIB
+from dwd.blocks.devices.space import LOOK_SECONDS
 from tests.claims.claims import SURVIVED, Question, add_status_claim, ask, prove
 from tests.claims.hosts import DEAD_AFTER_SECONDS, METADATA_DISK, FalseClaim, Shape, Site
 from tests.claims.script import Script
@@ -113,6 +115,7 @@ class Scenario:
 
         while find_fullest() < FULL_SHARE:
             self.site.write([4 * MIB - 4096] * 3, ["auto"])
+            time.sleep(LOOK_SECONDS)  # the reported free space is this old, and a second of writes can fill the device
         self.site.report(f"filled with {len(self.site.objects)} objects")
 
     def take_step(self, step):
