@@ -34,6 +34,7 @@ QUICK = {
     "healing": "--gib 0.5 --shards 1 --objects 5_000",
     "small_objects": "--objects 2_000",
     "backups": "--objects 5_000",
+    "repository": "--objects 2_000 --backups 10 --memory 5_000",
     "catch_up": "--mib 70 --seconds 45",
     "sockets": "--puts 400",
     "pacing": "--mib 1024 --seconds 10",
