@@ -74,6 +74,8 @@ QUICK = {
     "self_test": "--objects 100_000",
     "sql_tables": "--rows 100_000",
     "limits": "--quick",
+    "mirror": "--quick",
+    "trash": "--quick",
 }
 """The arguments of the short forms. A benchmark without an entry runs with its defaults."""
 FULL = {
