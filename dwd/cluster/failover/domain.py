@@ -208,7 +208,7 @@ class DomainFailover:
         return sorted(name for node, name in up.items() if active.get(node) != 0)
 
     async def _run_preflight(self, details: Details) -> Preflight:
-        picture = await self._parts.assessor.picture()
+        picture = await self._parts.assessor.picture_with_retry(details.nodes)
         return await self._survey.aside(
             partial(run_preflight_checks, picture, frozenset(details.nodes), self._survey.policies())
         )

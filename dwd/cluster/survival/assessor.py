@@ -5,11 +5,11 @@ works during an outage. The snapshot then omits the nodes and shards that time o
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import replace
 from functools import partial
 
-from dwd.base.ids import GroupId, LayoutEpoch
+from dwd.base.ids import GroupId, LayoutEpoch, NodeId
 from dwd.base.policy import Goal
 from dwd.blocks.placement.goals import policy_of
 from dwd.cluster.decommission.core.node_reports import NodeReports
@@ -23,6 +23,7 @@ from dwd.runtime.concurrency import fan_out
 ASK_SECONDS = 5.0
 """The timeout for querying all shards."""
 ASKED_AT_ONCE = 16
+AGAIN_SECONDS = 2.0
 
 
 class Assessor:
@@ -39,6 +40,14 @@ class Assessor:
             survey.read_stable_groups(), survey.fleet.reports(), self._read_block_counts()
         )
         return self.build_snapshot(replace(reports, groups=groups, epochs=epochs), stock)
+
+    async def picture_with_retry(self, without: Collection[NodeId] = ()) -> SurvivalSnapshot:
+        """Takes a second snapshot if a device outside `without` is silent: a busy disk can miss a short deadline."""
+        picture = await self.picture()
+        if not picture.describe_silent_devices(without):
+            return picture
+        await asyncio.sleep(AGAIN_SECONDS)
+        return await self.picture()
 
     def build_snapshot(self, reports: NodeReports, stock: BlockCounts | None = None) -> SurvivalSnapshot:
         """Combines the nodes' reports with this node's copy of the topology and the buckets.

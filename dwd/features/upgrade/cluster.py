@@ -51,11 +51,11 @@ class LiveCluster:
 
         With `forced`, it omits the reasons that an operator may override.
         """
-        verdict = await self._check(await self._assessor.picture(), going)
+        verdict = await self._check(await self._assessor.picture_with_retry(going), going)
         return verdict.blockers if forced else (*verdict.blockers, *verdict.refusals)
 
     async def list_interruptions(self, going: Collection[NodeId]) -> tuple[str, ...]:
-        picture = await self._assessor.picture()
+        picture = await self._assessor.picture_with_retry(going)
         verdict, caveats = await self._check(picture, going), picture.stock.list_caveats()
         return (*verdict.blockers, *(text for text in verdict.refusals if text not in caveats))
 
@@ -65,7 +65,9 @@ class LiveCluster:
         )
 
     async def explain_missing_fragments(self, going: Collection[NodeId]) -> str:
-        return await self._survey.aside(partial(explain_missing_fragments, await self._assessor.picture(), going))
+        return await self._survey.aside(
+            partial(explain_missing_fragments, await self._assessor.picture_with_retry(going), going)
+        )
 
     async def hand_over(self, job: RunningJob, going: Collection[NodeId]) -> None:
         """Tries to transfer Raft leaderships, and the votes of an only voter, away from the nodes in `going`."""

@@ -108,10 +108,7 @@ class Preflight:
 
     async def _check_survival(self) -> list[PreflightResult]:
         assessor, aside = Assessor(self._survey), self._survey.aside
-        picture = await assessor.picture()
-        if picture.list_silent_devices():  # a busy disk can miss a short deadline
-            await asyncio.sleep(AGAIN_SECONDS)
-            picture = await assessor.picture()
+        picture = await assessor.picture_with_retry()
         pages = iter_pages_with_goal(self._meta.view)
         verdicts = [verdict async for page in pages for verdict in await assessor.check_goals(page)]
         return [

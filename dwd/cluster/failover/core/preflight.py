@@ -99,10 +99,8 @@ def _list_blockers(analysis: LossAnalysis, cost: Cost, going: Collection[NodeId]
     if changing := [group.group for group in snapshot.groups if group.configuration.is_joint]:
         yield f"a voter change is in progress in {_format_groups(changing)}"
     if cost.unreadable:
-        yield (
-            f"blocks with profile {', '.join(cost.unreadable)} would be unreadable: "
-            "it stores the last copies that they need"
-        )
+        cause = snapshot.describe_silent_devices(going) or "it stores the last copies that they need"
+        yield f"blocks with profile {', '.join(cost.unreadable)} would be unreadable: {cause}"
 
 
 def _predict_writes(

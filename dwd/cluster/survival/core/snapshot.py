@@ -1,13 +1,13 @@
 """A snapshot of the cluster state that determines which failures it survives."""
 
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import field
 
 from dwd.base.frozen import frozen
-from dwd.base.ids import DeviceId, GroupId, NodeId
+from dwd.base.ids import DeviceId, GroupId, NodeId, hex_id
 from dwd.base.policy import Policy
-from dwd.base.units import counted
+from dwd.base.units import counted, join_first_few
 from dwd.blocks.placement.core.layout import Layout
 from dwd.blocks.placement.core.profiles import Profile, parse_scheme
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
@@ -74,9 +74,11 @@ class SurvivalSnapshot:
         up = frozenset(row.node for row in self.topology.nodes if row.liveness is Liveness.UP)
         return up if self.nodes is None else up.intersection(self.nodes)
 
-    def list_silent_devices(self) -> list[DeviceId]:
-        """Returns the devices that are marked as up, and did not respond in time."""
-        return [one.device for one in self.devices if one.health is DeviceHealth.UP and one.device not in self.spaces]
+    def describe_silent_devices(self, without: Collection[NodeId] = ()) -> str:
+        """Names the devices that are marked as up and did not respond in time, except on the nodes in `without`."""
+        up = (view.device for view in self.devices if view.health is DeviceHealth.UP and view.node not in without)
+        silent = sorted(hex_id(device) for device in up if device not in self.spaces)
+        return f"no response from device {join_first_few(silent)}" if silent else ""
 
     def list_uncounted_losses(self, *, is_counting: bool) -> list[str]:
         """Returns why blocks may lack fragments that no count includes. `is_counting` is whether a count is due."""

@@ -11,7 +11,7 @@ from enum import StrEnum
 from dwd.api.admin.snapshot import Certificate, NodeSnapshot
 from dwd.base.errors import InvalidArgument, SafetyRefused
 from dwd.base.frozen import frozen
-from dwd.base.ids import hex_id, job_name
+from dwd.base.ids import job_name
 from dwd.base.installation import Fitness, Installation
 from dwd.base.policy import Goal
 from dwd.base.releases import SERIES, Release, Series
@@ -145,9 +145,8 @@ def check_survival(picture: SurvivalSnapshot, verdicts: Sequence[tuple[BucketGoa
             f"blocks of {s.scheme} cannot be read without {analysis.format_domain(Goal.NODE, n)}"
             for s, n in lost.items()
         ]
-        if silent := picture.list_silent_devices():
-            faults.insert(0, f"no response from device {join_first_few(sorted(map(hex_id, silent)))}")
-            return build_failed_result(Check.SURVIVAL, faults, "see `dwctl device list`, and try again")
+        if silent := picture.describe_silent_devices():
+            return build_failed_result(Check.SURVIVAL, [silent, *faults], "see `dwctl device list`, and try again")
         return build_failed_result(
             Check.SURVIVAL, faults, "see `dwctl topology tree`; reads of these blocks fail while that node restarts"
         )

@@ -3,7 +3,10 @@
 import asyncio
 import math
 from collections import Counter
+from dataclasses import replace
+from itertools import chain, repeat
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -23,6 +26,7 @@ from tests.unit.cluster.survival.site import (
     HAND_OVER_SECONDS,
     THREE_ZONES,
     Site,
+    SiteAssessor,
     SiteSurvey,
     kinds,
     site,
@@ -183,6 +187,17 @@ async def test_force_does_not_override(
     at.down(*down)
     with pytest.raises(SafetyRefused, match=refusal):
         await at.start(f"failover.{kind}", arguments, force=True)
+
+
+@virtual
+async def test_busy_disks_are_asked_twice_and_then_named(monkeypatch: pytest.MonkeyPatch) -> None:
+    at = site()
+    whole = at.picture()
+    busy = replace(whole, spaces={})
+    monkeypatch.setattr(SiteAssessor, "picture", AsyncMock(side_effect=chain([busy] * 3, repeat(whole))))
+    with pytest.raises(SafetyRefused, match="would be unreadable: no response from device"):
+        await at.start("failover.node", {"node": "n1"})
+    await at.start("failover.node", {"node": "n1"})
 
 
 @pytest.mark.parametrize("arguments", [{"group": "1"}, {"node": "n1"}])
