@@ -145,6 +145,7 @@ jobs:
       - uses: actions/checkout@v7
         with:
           persist-credentials: false
+          fetch-depth: 0 # two tests run earlier releases
       - uses: actions/setup-python@v6
         with:
           python-version-file: .python-version
@@ -154,6 +155,8 @@ jobs:
           environment-name: servers
           create-args: --channel conda-forge minio-server vault
       - run: make setup && sudo env "PATH=$PATH" make claims SEED=${{ github.run_number }}00
+        shell: bash -el {0}
+      - run: sudo env "PATH=$PATH" .venv/bin/python -m pytest -m campaign tests/claims/test_claims.py -k false_claim
         shell: bash -el {0}
 
   published-suites:
