@@ -76,15 +76,17 @@ class Assessor:
             lacks_layouts=max(reports.epochs, default=0) > (layout.epoch if layout else 0),
         )
 
-    async def check_goals(self, buckets: Sequence[BucketRow]) -> list[tuple[BucketGoal, GoalStatus]]:
-        """Returns the goal status of each bucket that has a goal."""
+    async def check_goals(
+        self, buckets: Sequence[BucketRow], picture: SurvivalSnapshot | None = None
+    ) -> list[tuple[BucketGoal, GoalStatus]]:
+        """Returns the goal status of each bucket that has a goal, in `picture` or else in a new snapshot."""
         topology = self._meta.view.topology()
         policies = {row.name: policy for row in buckets if (policy := policy_of(row, topology)).goal is not Goal.NONE}
         if not policies:
             return []
         shards = {name: self._meta.holders(name) for name in policies}
         snapshot, replies = await asyncio.gather(
-            self.picture(),
+            self.picture() if picture is None else asyncio.sleep(0, result=picture),
             self._query_all([(name, group) for name in policies for group in shards[name]], self._read_holdings),
         )
         goals = []

@@ -54,10 +54,13 @@ class LiveCluster:
         verdict = await self._check(await self._assessor.picture_with_retry(going), going)
         return verdict.blockers if forced else (*verdict.blockers, *verdict.refusals)
 
-    async def list_interruptions(self, going: Collection[NodeId]) -> tuple[str, ...]:
-        picture = await self._assessor.picture_with_retry(going)
-        verdict, caveats = await self._check(picture, going), picture.stock.list_caveats()
-        return (*verdict.blockers, *(text for text in verdict.refusals if text not in caveats))
+    async def list_interruptions(self, nodes: Collection[NodeId]) -> dict[NodeId, tuple[str, ...]]:
+        picture = await self._assessor.picture_with_retry()
+        verdicts, caveats = {node: await self._check(picture, [node]) for node in nodes}, picture.stock.list_caveats()
+        return {
+            node: (*verdict.blockers, *(text for text in verdict.refusals if text not in caveats))
+            for node, verdict in verdicts.items()
+        }
 
     async def _check(self, picture: SurvivalSnapshot, going: Collection[NodeId]) -> Preflight:
         return await self._survey.aside(

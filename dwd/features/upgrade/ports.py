@@ -86,8 +86,8 @@ class Cluster(Protocol):
         """
         ...
 
-    async def list_interruptions(self, going: Collection[NodeId]) -> tuple[str, ...]:
-        """Returns which requests would fail without the nodes. Unlike `objections`, it ignores pending repairs."""
+    async def list_interruptions(self, nodes: Collection[NodeId]) -> dict[NodeId, tuple[str, ...]]:
+        """Returns which requests would fail without each node alone. Unlike `objections`, it ignores pending repair."""
         ...
 
     async def explain_missing_fragments(self, going: Collection[NodeId]) -> str:

@@ -110,7 +110,7 @@ class Preflight:
         assessor, aside = Assessor(self._survey), self._survey.aside
         picture = await assessor.picture_with_retry()
         pages = iter_pages_with_goal(self._meta.view)
-        verdicts = [verdict async for page in pages for verdict in await assessor.check_goals(page)]
+        verdicts = [verdict async for page in pages for verdict in await assessor.check_goals(page, picture)]
         return [
             await aside(partial(checks.check_quorum, picture)),
             await aside(partial(checks.check_survival, picture, verdicts)),

@@ -10,7 +10,7 @@ from dataclasses import replace
 from dwd.base import gates
 from dwd.base.errors import Conflict, DwError, SafetyRefused, VersionRefused
 from dwd.base.frozen import frozen
-from dwd.base.ids import job_name
+from dwd.base.ids import NodeId, job_name
 from dwd.base.installation import Installation
 from dwd.base.json_form import from_json, to_json
 from dwd.base.releases import Series
@@ -74,7 +74,9 @@ class RestartKind(JobKind):
         else:
             names = {name for name, node in snapshot.nodes.items() if node.needs_restart}
         nodes, failures = tuple(sorted(names, key=natural_sort_key)), _list_failures(snapshot)
-        risks = {name: risk for name in nodes if (risk := await self._check_node(snapshot, name, force=force))}
+        interruptions = await self._cluster.list_interruptions([snapshot.nodes[name].row.node for name in nodes])
+        warnings = {name: await self._check_node(snapshot, name, interruptions, force=force) for name in nodes}
+        risks = {name: warning for name, warning in warnings.items() if warning}
         order = Order(nodes=nodes, forced=bool(risks or (force and failures)), risky=tuple(risks), failures=failures)
         line = f"restart {join_first_few(order.nodes)}" if names else "no node needs a restart"
         return JobPlan(
@@ -98,7 +100,9 @@ class RestartKind(JobKind):
                 hint = f"run `dwctl job watch {job_name(job.job)}` to wait for it, or cancel it first"
                 raise Conflict("node.job_under_way", f"job {job_name(job.job)} is restarting nodes", hint=hint)
 
-    async def _check_node(self, snapshot: ClusterSnapshot, name: str, *, force: bool) -> str:
+    async def _check_node(
+        self, snapshot: ClusterSnapshot, name: str, interruptions: Mapping[NodeId, tuple[str, ...]], *, force: bool
+    ) -> str:
         """Returns the warning for a node's restart, if any. Raises DwError if the restart is refused."""
         node = snapshot.nodes[name]
         if not node.is_responding:
@@ -107,7 +111,7 @@ class RestartKind(JobKind):
         if len(snapshot.nodes) == 1:
             return f"{name} is the only node, so clients must retry until it is back"
         faults = [fault for other in snapshot.nodes.values() for fault in other.faults]
-        risk = "; ".join((*faults[:1], *await self._cluster.list_interruptions([node.row.node])))
+        risk = "; ".join((*faults[:1], *interruptions[node.row.node]))
         if risk and not force:
             hint = "see `dwctl heal status`, or pass --force to accept that requests fail meanwhile"
             raise SafetyRefused("node.unsafe", f"cannot restart {name}: {risk}", hint=hint)
@@ -173,7 +177,7 @@ class NodeRestarter(StagedRestart):
         if node.name not in order.risky:
             if not why and snapshot.may_lack_fragments:
                 why = await cluster.explain_missing_fragments(going)
-            why = why or "; ".join(await cluster.list_interruptions(going))
+            why = why or "; ".join((await cluster.list_interruptions(going))[node.row.node])
         return why and f"cannot restart {node.name}: {why}"
 
     async def _request_switch(

@@ -229,8 +229,8 @@ class Site:
             return ("control would have no quorum",)
         return ("repair is pending",) if not forced and any(map(self._is_away, others)) else ()
 
-    async def list_interruptions(self, going: Collection[NodeId]) -> tuple[str, ...]:
-        return await self.objections(going, forced=True)
+    async def list_interruptions(self, nodes: Collection[NodeId]) -> dict[NodeId, tuple[str, ...]]:
+        return {node: await self.objections([node], forced=True) for node in nodes}
 
     async def restart(self, node: NodeId, run: int) -> int:
         machine = self.machines[name := f"n{node}"]

@@ -99,8 +99,13 @@ def _list_blockers(analysis: LossAnalysis, cost: Cost, going: Collection[NodeId]
     if changing := [group.group for group in snapshot.groups if group.configuration.is_joint]:
         yield f"a voter change is in progress in {_format_groups(changing)}"
     if cost.unreadable:
-        cause = snapshot.describe_silent_devices(going) or "it stores the last copies that they need"
-        yield f"blocks with profile {', '.join(cost.unreadable)} would be unreadable: {cause}"
+        yield (
+            f"blocks with profile {', '.join(cost.unreadable)} would be unreadable: "
+            "it stores the last copies that they need"
+        )
+        off = {*going, *list_absences(snapshot.topology, AbsenceKind.FAILOVER)}
+        if silent := snapshot.describe_silent_devices(off):
+            yield silent
 
 
 def _predict_writes(

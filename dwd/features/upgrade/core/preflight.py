@@ -146,7 +146,7 @@ def check_survival(picture: SurvivalSnapshot, verdicts: Sequence[tuple[BucketGoa
             for s, n in lost.items()
         ]
         if silent := picture.describe_silent_devices():
-            return build_failed_result(Check.SURVIVAL, [silent, *faults], "see `dwctl device list`, and try again")
+            faults.insert(0, silent)
         return build_failed_result(
             Check.SURVIVAL, faults, "see `dwctl topology tree`; reads of these blocks fail while that node restarts"
         )

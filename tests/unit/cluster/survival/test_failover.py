@@ -195,7 +195,7 @@ async def test_busy_disks_are_asked_twice_and_then_named(monkeypatch: pytest.Mon
     whole = at.picture()
     busy = replace(whole, spaces={})
     monkeypatch.setattr(SiteAssessor, "picture", AsyncMock(side_effect=chain([busy] * 3, repeat(whole))))
-    with pytest.raises(SafetyRefused, match="would be unreadable: no response from device"):
+    with pytest.raises(SafetyRefused, match=r"would be unreadable.*; no response from device"):
         await at.start("failover.node", {"node": "n1"})
     await at.start("failover.node", {"node": "n1"})
 

@@ -20,6 +20,7 @@ from dwd.base.releases import Release, Series
 from dwd.base.slo.objectives import Unit, default_objectives
 from dwd.base.units import DAY_SECONDS, GIB
 from dwd.cluster.decommission.gather import Survey
+from dwd.cluster.survival import assessor
 from dwd.cluster.survival.assessor import Assessor
 from dwd.cluster.survival.core.goals import BucketGoal, GoalState, GoalStatus
 from dwd.features.diagnosis.core.machine import Disk
@@ -32,6 +33,7 @@ from dwd.meta.core.control.job_rows import JobPlan
 from dwd.meta.core.control.rows import NodeRow
 from dwd.meta.core.control.slo_counters.commands import TallySum
 from dwd.pb.admin.v1 import admin_pb2
+from dwd.runtime.concurrency import iter_with_pauses
 from tests.support.fakes.dr_node import dr_node
 from tests.unit.cluster.survival.site import site, virtual
 
@@ -284,9 +286,10 @@ async def test_nodes_are_examined_in_turn_unless_that_takes_too_long(seconds: in
 async def test_busy_disks_are_asked_twice_and_then_named(missed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     whole = site().picture()
     answering, *busy = sorted(whole.spaces)
-    pictures = iter([*[replace(whole, spaces={answering: whole.spaces[answering]})] * missed, whole])
+    pictures = iter([*[replace(whole, spaces={answering: whole.spaces[answering]})] * missed, whole][:2])
     monkeypatch.setattr(Assessor, "picture", AsyncMock(side_effect=pictures))
-    monkeypatch.setattr(gathering, "iter_pages_with_goal", lambda _view: MagicMock())
-    survey = MagicMock(aside=AsyncMock(side_effect=lambda work: work()))
+    monkeypatch.setattr(gathering, "iter_pages_with_goal", lambda _view: iter_with_pauses([[MagicMock()]]))
+    monkeypatch.setattr(assessor, "policy_of", lambda _bucket, _topology: Policy(goal=Goal.NODE))
+    survey = MagicMock(aside=AsyncMock(side_effect=lambda work: work()), clock=MagicMock(monotonic=float))
     _, found = await gathering.Preflight(survey=survey, dr=MagicMock(), vitals=World())._check_survival()
     assert (found.passed, f"no response from device {hex_id(busy[0])}" in found.text) == (missed == 1, missed == 2)
