@@ -79,9 +79,14 @@ def tagged_commit(release: str = TAGGED) -> str:
 
 
 def export_commit(commit: str, target: Path) -> None:
-    """Writes the source of a commit into a directory."""
+    """Writes the source of a commit into a directory, so that it runs on this Python.
+
+    Some builds of Python lack a socket constant that releases up to 1.5 need for a download that waits for its client.
+    """
     archive = _run("git", "archive", commit, *PACKED, cwd=ROOT)
     _run("tar", "-x", cwd=target, stdin=archive)
+    for path in target.glob("dwd/**/send_queue.py"):
+        path.write_text(path.read_text().replace("socket.TCP_NOTSENT_LOWAT", "25"))
 
 
 def _export_for_newer_libraries(commit: str, target: Path) -> None:
