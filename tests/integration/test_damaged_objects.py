@@ -1,10 +1,10 @@
 """`dwctl heal damaged` on real daemons: corrupt data, a remote tier, nodes that are down, and who may see the keys."""
 
 import json
-import re
 import shutil
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from itertools import count
 from random import Random  # noqa: TID251 - any bytes will do, as long as they repeat
 
 import pytest
@@ -30,6 +30,26 @@ def corrupt(disk, stored):
     flip(volume, offset)
 
 
+def write_bundle(store):
+    """Rewrites the small objects until some share a bundle, and returns the first one in it.
+
+    Its middle lies in the bundle's first page, which holds no other object. The rest thus survives its corruption.
+    """
+    keys, rounds = sorted({name[1] for name in store.written if name[1].startswith("small/")}), count()
+
+    def write_together():
+        number = next(rounds)
+        with ThreadPoolExecutor(len(keys)) as pool:
+            names = list(pool.map(lambda key: store.put("files", key, content(f"{number} {key}", 80_000)), keys))
+        for name in names:
+            members = store.node.dwctl("object", "neighbours", *name[:2]).good().json["neighbours"]
+            if len(members) > 1:
+                return names[keys.index(min(members, key=lambda member: member["start"])["key"])]
+        return None
+
+    return until("objects share a bundle", write_together)
+
+
 def delete_volumes(store):
     store.daemon.end()
     for volume in list(store.disks[0].rglob("volume-*")):
@@ -48,13 +68,9 @@ def test_corrupt_pages_of_a_single_disk_are_found_and_the_runbook_repairs_them(t
         store = DiskStore(tmp_path, stack, disks=1, mounts=False)
         dwctl = store.node.dwctl
         store.fill("files", "auto", Random(1), is_versioned=True)
+        member = write_bundle(store)
         store.back_up()
         newer = store.put("files", "newer", content("newer", 100_000))
-        member = next(
-            name
-            for name in reversed(store.written)
-            if name[1].startswith("small/") and dwctl("object", "neighbours", *name[:2]).json["neighbours"]
-        )
         (parts,) = (name for name in store.written if name[1] == "parts")
         store.daemon.end()
         for name in (member, parts, newer):
@@ -89,18 +105,9 @@ def test_overwrite_replaces_lost_objects_but_none_that_can_be_read(tmp_path):
         store.fill("files", "auto", Random(3), is_versioned=False)
         store.back_up()
         saved = dict(store.written)
-        small = [name for name in saved if name[1].startswith("small/")]
-
-        def rewrite_together():
-            with ThreadPoolExecutor(len(small)) as pool:
-                list(pool.map(lambda name: store.put(*name[:2], content(f"new {name}", 80_000)), small))
-            return next((name for name in small if dwctl("object", "neighbours", *name[:2]).json["neighbours"]), None)
-
-        member = until("objects share a bundle", rewrite_together)
+        member = write_bundle(store)
         store.daemon.end()
-        for volume in store.disks[0].rglob("volume-*"):
-            for found in re.finditer(re.escape(store.written[member][40_000:40_032]), volume.read_bytes()):
-                flip(volume, found.start())
+        corrupt(store.disks[0], store.written[member])
         store.start()
         lost = store.list_damaged("--pages")
         readable = store.list_damaged("--pages", "--unrepairable") - lost
