@@ -26,7 +26,7 @@ from dwd.regions.replication import shard_config
 from dwd.regions.replication.lag import read_backlogs
 from dwd.runtime.clock import SystemRng
 from dwd.runtime.tasks import Tasks
-from dwd.runtime.workers import WorkerRunner
+from dwd.runtime.workers import WorkerRunner, WorkerState
 from tests.support.fakes.links import MemoryLinks, Wires
 from tests.support.fakes.meta_group import SHARD
 from tests.support.fakes.meta_nodes import CLOCK, soon
@@ -90,6 +90,17 @@ class Site:
     async def delete(self, key: str) -> None:
         await self.objects.delete(USER, BUCKET, key, deadline=soon())
         await later()
+
+    async def run_worker(self, name: str) -> None:
+        """Waits for a successful run that begins after this call. Calling `work` could overlap with the runner's."""
+        runs_before = self.workers._runs[name].runs
+
+        def has_run() -> bool:
+            run = self.workers._runs[name]
+            return run.runs - (run.state is WorkerState.WORKING) > runs_before and not run.failures_in_row
+
+        self.workers.wake(name)
+        await until(has_run, f"a run of {name}")
 
     async def collect_tombstones(self) -> int:
         """Treats the tombstones that all regions have as old, and returns how many there were."""

@@ -29,6 +29,7 @@ from dwd.regions.failover.core import transitions
 from dwd.regions.replication import anti_entropy, shard_config
 from dwd.regions.replication.tree import CompareRoot, TellLeaves, TellSightings
 from dwd.runtime.pacing import TokenBucket
+from dwd.runtime.workers import WorkerState
 from tests.support.cli.regions import backup, rest
 from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.support.fakes.regions import BUCKET, USER, Site, World, federation
@@ -44,7 +45,9 @@ Geo = Callable[..., Awaitable[Any]]
 async def world(tmp_path: Path) -> AsyncIterator[World]:
     async with federation(tmp_path, "eu", "us") as made:
         for site in made.sites:
-            site.workers.pause(site.parts.anti_entropy.name)
+            name = site.parts.anti_entropy.name
+            site.workers.pause(name)
+            await until(lambda run=site.workers._runs[name]: run.state is WorkerState.PAUSED)
         yield made
 
 

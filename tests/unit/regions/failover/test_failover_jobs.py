@@ -479,7 +479,7 @@ async def test_the_rpo_is_corrected_by_what_the_region_took_while_it_was_cut_off
     await us.put("meanwhile", b"y")
     await three.eventually(lambda: eu.get("meanwhile"))
     await until(lambda: own(eu).epoch == 2)
-    await eu.parts.sender.work()
+    await eu.run_worker(sender.Sender.name)
     with pytest.raises(Unavailable, match="still counting"):
         await eu.parts.sender.make_replicator(us.region, eu.meta.view.bucket(BUCKET)).send_version(
             Slot(key="a", name=NULL_VERSION)

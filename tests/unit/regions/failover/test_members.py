@@ -67,7 +67,7 @@ async def test_a_removed_region_serves_only_its_operators_until_it_secedes(two: 
     two.wires.cut("eu", "us")
     before = await eu.parts.failover.change_config(lambda known: transitions.remove(known, 2), without=2)
     two.wires.heal()
-    await us.parts.gossip.work()
+    await us.run_worker(us.parts.gossip.name)
     await until(lambda: own(us).state is RegionState.REMOVED)
     for request in (us.get("k"), us.objects.buckets(USER, deadline=soon())):
         with pytest.raises(Unavailable, match=r"geo\.region_removed"):
@@ -75,7 +75,7 @@ async def test_a_removed_region_serves_only_its_operators_until_it_secedes(two: 
     await us.objects.bucket(OPERATOR, BUCKET, deadline=soon())
 
     assert await us.parts.paxos.secede(deadline=soon()) == await us.parts.paxos.secede(deadline=soon())
-    await us.parts.failover.gate.work()
+    await us.run_worker(us.parts.failover.gate.name)
     await us.put("alone", b"z")
     assert await us.get("k") == b"x"
     with pytest.raises(Conflict, match="another federation"):

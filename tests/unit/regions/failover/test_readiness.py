@@ -231,11 +231,11 @@ async def test_the_plan_for_a_lost_region_uses_its_last_inventory(tmp_path: Path
                 await us.check(*names)
 
         eu.collect = AsyncMock(return_value=build(alert_channels={"pager": "1"}))
-        await us.work()
+        await survivor.run_worker(us.name)
         assert us._read_gauge() == [(0, {"region": "eu"}), (1, {"region": "us"})]
         stored = survivor.meta.view.records("region-inventory/")
         eu.collect.return_value = replace(eu.collect.return_value, free_bytes=400)
-        await us.work()
+        await survivor.run_worker(us.name)
         assert survivor.meta.view.records("region-inventory/") == stored
 
         world.wires.cut("eu", "us", "ap")

@@ -89,8 +89,8 @@ async def test_one_write_bucket_or_user_reads_no_other_bucket(world: World, monk
     eu, us = world.sites
     await settle(world)
     for site in world.sites:
-        await site.parts.lag.work()
-        await site.workers._runs["geo.seeded"].worker.work()
+        await site.run_worker(site.parts.lag.name)
+        await site.run_worker("geo.seeded")
     names = record_reads(monkeypatch)
     await eu.put("k", b"x")
     await world.eventually(lambda: us.get("k"))
@@ -106,7 +106,7 @@ async def test_one_write_bucket_or_user_reads_no_other_bucket(world: World, monk
     gate = eu.parts.failover.gate
     assert (await gate.fetch_status(await eu.parts.failover.read_config(), eu.region, us.region)).mark
     for site in world.sites:
-        await site.workers._runs["geo.seeded"].worker.work()
+        await site.run_worker("geo.seeded")
     assert names == {BUCKET, "new"}
 
 
