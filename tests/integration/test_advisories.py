@@ -14,6 +14,7 @@ pytestmark = pytest.mark.integration
 FLAW = osv("GHSA-1", "aiohttp", vector=CRITICAL, aliases=["CVE-2099-1"])
 
 
+@pytest.mark.slow
 def test_nodes_without_a_source_are_unknown_and_can_be_scanned_from_outside(
     cluster: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -8,6 +8,7 @@ from tests.support.daemons.harness import until
 pytestmark = pytest.mark.integration
 
 
+@pytest.mark.slow
 def test_other_region_records_the_writes_to_an_audited_bucket(tmp_path):
     with federation(tmp_path) as world:
 

@@ -14,6 +14,7 @@ def two_nodes(cluster: Cluster) -> tuple[str, str]:
     return leader, next(name for name in cluster.names if name != leader)
 
 
+@pytest.mark.slow
 def test_clients_go_on_when_two_nodes_are_killed(cluster: Cluster) -> None:
     with bucket(cluster, "killed") as name:
         with Load(cluster, name) as load:

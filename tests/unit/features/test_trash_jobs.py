@@ -325,6 +325,7 @@ async def start_restore(view):
     return (await user_trash._restore_folder(view, Arguments())).repeat_with
 
 
+@pytest.mark.slow
 async def test_users_job_ends_without_the_page_and_is_audited_by_key(store, held):
     store.middleware.observers.append((seen := []).append)
     job = (await start_restore(sign_in(store)))["job"]
@@ -361,6 +362,7 @@ async def test_users_job_names_a_refused_file_and_restores_the_others(store, hel
         await submit_until_done(sign_in(store))
 
 
+@pytest.mark.slow
 async def test_user_has_one_job_which_nobody_else_can_join_or_follow(store, held):
     started = await start_restore(sign_in(store))
     assert await start_restore(sign_in(store)) == started
@@ -374,6 +376,7 @@ async def test_user_has_one_job_which_nobody_else_can_join_or_follow(store, held
         await store.run_job("restore", user="user/ann")
 
 
+@pytest.mark.slow
 async def test_user_waits_while_other_users_jobs_are_at_their_limit(store, held):
     jobs = [await start_restore(sign_in(store, user, prefix=key)) for user, key in zip("xyz", "abc", strict=True)]
     assert ["job" in fields for fields in jobs] == [True, True, False]

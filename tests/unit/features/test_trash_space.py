@@ -581,6 +581,7 @@ async def test_deleted_buckets_give_way_only_for_room_and_each_is_reported(site:
     assert sorted(event.about for event in events) == [(subjects.bucket(name),) for name in gone]
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("small_pages")
 async def test_large_settings_of_deleted_buckets_give_way_on_the_metadata_disk(site: Site) -> None:
     await site.fill_trash(2 * KIB)

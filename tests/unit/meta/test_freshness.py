@@ -94,6 +94,7 @@ def full(applier: Any) -> Callable[[], None]:
     return freed
 
 
+@pytest.mark.slow
 async def test_copy_is_fresh_while_confirmed_and_a_read_costs_no_wait(tmp_path: Path) -> None:
     async with follower(tmp_path) as watched:
         began = watched.clock.monotonic()

@@ -20,6 +20,7 @@ LOG_INDEXES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", [lambda n: b"%08d" % n, lambda n: hashlib.sha256(b"%d" % n).hexdigest().encode()])
 @pytest.mark.parametrize("history", LOG_INDEXES)
 def test_median_of_a_large_shard_is_estimated_from_a_sample(monkeypatch, name, history):

@@ -72,6 +72,7 @@ def find_loops(databases: Databases, statement: Statement) -> list[Loop]:
     pytest.fail(f"{statement.function} has a statement that cannot be explained: {errors[0]}\n{sql}")
 
 
+@pytest.mark.slow
 def test_every_statement_reads_a_bounded_number_of_rows(databases: Databases) -> None:
     large: dict[str, str] = {}
     small: set[str] = set()

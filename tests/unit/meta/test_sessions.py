@@ -51,6 +51,7 @@ def test_results_below_the_lowest_are_dropped(shard: Group) -> None:
     assert row[0] < 100
 
 
+@pytest.mark.slow
 def test_least_recently_used_session_is_forgotten_when_the_table_is_full() -> None:
     table = Sessions()
     for number in range(SESSIONS_MAX):

@@ -4,6 +4,8 @@ from collections import Counter
 from dataclasses import asdict, replace
 from pathlib import Path
 
+import pytest
+
 from dwd.base.versions import Versioning
 from dwd.meta.core.shard.commands import DeleteObject
 from dwd.meta.core.shard.queries import GetCounts, SumFolders
@@ -89,6 +91,7 @@ def test_scan_sums_each_kind_of_data_by_folder(tmp_path: Path) -> None:
     run_story(tmp_path, story)
 
 
+@pytest.mark.slow
 def test_counters_stay_exact_through_versioning_splits_and_merges(tmp_path: Path) -> None:
     async def story(store: Store) -> None:
         rng = SeededRng(3)

@@ -157,6 +157,7 @@ async def test_large_upload_is_judged_by_its_first_part_when_completed(client: C
 SCHEMA = json.dumps({"type": "object", "required": ["id"], "properties": {"id": {"type": "integer"}}})
 
 
+@pytest.mark.slow
 async def test_content_fits_the_schema_by_every_way(client: Client) -> None:
     await client.running.call("PUT", "/other")
     await client.running.call("PUT", "/other/bad", b'{"id": "1"}')

@@ -102,6 +102,7 @@ async def test_reader_does_not_follow_its_version_into_blocks_that_are_cut_other
         await anext(opened.chunks())
 
 
+@pytest.mark.slow
 async def test_another_region_gets_the_extents_without_the_bytes_around_them(tmp_path: Path) -> None:
     async with federation(tmp_path, "eu", "us") as world:
         eu, us = (site.node for site in world.sites)

@@ -123,6 +123,7 @@ async def test_no_byte_is_stored_when_a_part_names_no_upload(node: ObjectNode) -
     assert (caught.value.code, node.shelf.writes) == ("objects.no_such_upload", 0)
 
 
+@pytest.mark.slow
 async def test_rows_are_staged_on_the_way_when_an_object_is_large(
     node: ObjectNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -138,6 +139,7 @@ async def test_rows_are_staged_on_the_way_when_an_object_is_large(
     assert order == list(range(blocks))
 
 
+@pytest.mark.slow
 async def test_staged_rows_are_dropped_and_the_rest_given_up_when_a_large_upload_fails(
     node: ObjectNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:

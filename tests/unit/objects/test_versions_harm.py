@@ -6,6 +6,8 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from itertools import count
 
+import pytest
+
 from dwd.base.errors import OutcomeUnknown, Unavailable
 from dwd.base.versions import Versioning
 from dwd.objects.service import ObjectService
@@ -135,6 +137,7 @@ class Client:
         return b"".join([bytes(chunk) async for chunk in reader.chunks()])
 
 
+@pytest.mark.slow
 async def test_no_version_is_lost_or_comes_back_whatever_happens_to_gateways(node: ObjectNode) -> None:
     client = Client(node)
     changes = (client.put, client.put_large, client.upload, client.delete, client.copy, client.delete_oldest)

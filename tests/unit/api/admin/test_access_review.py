@@ -82,6 +82,7 @@ async def test_reading_versions_counts_when_only_the_current_object_is_denied():
     assert grant.access == ("read",)
 
 
+@pytest.mark.slow
 async def test_every_source_is_listed_on_pages_of_any_size(tmp_path):
     async with iam_world(tmp_path) as world:
         ann, owner = await world.user("ann"), await world.key("owner")

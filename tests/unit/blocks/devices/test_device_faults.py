@@ -260,6 +260,7 @@ async def test_the_index_is_made_anew_when_a_page_of_it_proves_damaged_in_use(tm
         await device.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("step", [997, pytest.param(16, marks=pytest.mark.campaign)])
 async def test_nothing_wrong_is_read_when_bytes_of_the_index_flip(tmp_path: Path, step: int) -> None:
     async with rig(tmp_path) as (made, opened):

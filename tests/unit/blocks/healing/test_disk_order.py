@@ -163,6 +163,7 @@ async def test_refill_reads_only_the_rows_that_need_repair(small_pages):
     assert {block for call in find.await_args_list for block in call.args[1]} == set(expected)
 
 
+@pytest.mark.slow
 async def test_exposed_blocks_go_first_however_new_they_are(small_pages):
     site = Site(3)
     await site.walk()

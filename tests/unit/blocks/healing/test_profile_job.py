@@ -389,6 +389,7 @@ async def test_plan_lines_state_what_stored_blocks_tolerate_and_do_not_change_wi
         assert "tolerate 0 more failures" in plan.estimates[-1]
 
 
+@pytest.mark.slow
 async def test_job_reports_its_time_left(tmp_path, monkeypatch):
     monkeypatch.setattr(profile_job, "SCAN_ROWS", 20)
     async with bench_of(tmp_path) as bench:

@@ -112,6 +112,7 @@ def check(cluster: JobCluster, row: JobRow) -> None:
     assert row.done == row.total == 3
 
 
+@pytest.mark.slow
 @pytest.mark.sampled
 def test_bucket_is_stored_anew_once_when_its_runner_dies_or_sleeps_past_its_lease_at_any_moment() -> None:
     scenario = Scenario(

@@ -45,6 +45,7 @@ async def test_repair_uses_the_whole_disk_without_clients():
     assert (await model.measure(PAUSE_PERIOD_SECONDS + 5))[0] > 0.98
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_baseline", [True, False])
 @virtually
 async def test_slow_syncs_beside_cached_reads_do_not_slow_repair(has_baseline):
@@ -82,6 +83,7 @@ async def test_slow_writes_do_not_hide_that_repair_slows_reads():
     assert (await model.measure(60))[1] < 2.2 * undisturbed
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("reads_per_second", "share_min"), [(5, 0.5), (30, 0.25), (90, 0.05)])
 @virtually
 async def test_cold_reads_take_about_twice_as_long_at_most(reads_per_second, share_min):
@@ -147,6 +149,7 @@ async def test_limit_falls_when_heavy_load_becomes_light():
     assert (await model.measure(30))[1] < 0.06, "a full queue of repair would take 0.1 s"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("lags_from_start", [True, False])
 @virtually
 async def test_lag_that_repair_does_not_cause_does_not_slow_it(lags_from_start):

@@ -154,6 +154,7 @@ def test_split_by_size_runs_beside_a_few_other_jobs(others: list[set[int]], held
     assert [decision.held for _, decision in world.run(5)] == [held]
 
 
+@pytest.mark.slow
 def test_splits_keep_up_when_100_million_small_objects_arrive_in_a_day_at_the_defaults() -> None:
     world, largest = World(nodes_in("abc"), [shard(1)]), 0
     for _ in range(24 * 60):

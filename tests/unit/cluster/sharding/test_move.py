@@ -57,6 +57,7 @@ class Moving:
         return value
 
 
+@pytest.mark.slow
 @pytest.mark.sampled
 def test_move_ends_once_when_its_runner_dies_or_sleeps_at_any_moment() -> None:
     late = LateGroups()

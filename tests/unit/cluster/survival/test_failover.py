@@ -304,6 +304,7 @@ def prepare(cluster: JobCluster, *, away: bool) -> None:
         at.apply(absence_command(AbsenceKind.FAILOVER, NodeId(1), Notice(closed=True)))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "arguments", "closed", "leads"),
     [

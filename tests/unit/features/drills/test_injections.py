@@ -15,6 +15,7 @@ from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.regions import federation
 
 
+@pytest.mark.slow
 async def test_clients_are_moved_back_only_when_the_drill_moved_them(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -92,6 +92,7 @@ async def test_janitor_undoes_only_when_the_drill_does_not_run(stage: Stage) -> 
     assert await stage.is_clean()
 
 
+@pytest.mark.slow
 async def test_drill_ends_clean_when_its_runner_dies_after_any_write(
     stage: Stage, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -120,6 +120,7 @@ def test_last_admin_is_slowed_and_never_locked_out() -> None:
     assert [watched.send(last, AWAY) for _ in range(6)] == [""] * 5 + [SLOWED]
 
 
+@pytest.mark.slow
 def test_flood_from_one_address_makes_few_records_in_bounded_memory() -> None:
     watched = Watched()
     key = watched.key("ann", home=HOME)

@@ -28,6 +28,7 @@ async def skip(node: HistoryNode, times: int, seconds: int) -> None:
         await node.tick(seconds)
 
 
+@pytest.mark.slow
 async def test_resolution_falls_with_age_and_extremes_stay(node: HistoryNode) -> None:
     for level in (1, 9, 2, 2, 2, 2, 5, 5, 5, 5, 5, 5):
         node.levels = {"a": level}
@@ -65,6 +66,7 @@ async def test_every_gain_counts_once_when_a_span_crosses_all_resolutions(node: 
     assert sum(filter(None, found)) == pytest.approx(110)
 
 
+@pytest.mark.slow
 async def test_noisy_metric_pays_with_its_own_past_when_room_is_short(tmp_path: Path) -> None:
     bytes_max = 300_000
     node = HistoryNode(tmp_path / "metrics.sqlite", bytes_max=bytes_max)

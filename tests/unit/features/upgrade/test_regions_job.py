@@ -212,6 +212,7 @@ async def test_regions_are_upgraded_without_clients_and_get_them_back_when_appro
         await eu.start()
 
 
+@pytest.mark.slow
 async def test_clients_leave_again_when_an_slo_is_missed_and_return_when_the_job_is_cancelled(two: list[Place]) -> None:
     eu, us = two
     await eu.start(approve="50")

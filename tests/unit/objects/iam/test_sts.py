@@ -247,6 +247,7 @@ async def test_unverified_email_only_takes_access_away(world: World, provider: P
             assert await session.get("one/a/k") == outcome, (effect, operator, is_verified)
 
 
+@pytest.mark.slow
 async def test_no_deny_is_missed_when_the_groups_do_not_fit_a_session(world: World, provider: Provider) -> None:
     groups, owner = [str(uuid.uuid4()) for _ in range(400)], await world.key("owner")
     assume = {**ROLE, "WebIdentityToken": provider.token(groups=groups)}

@@ -27,6 +27,7 @@ async def sides():
     return await TwoSides(ManualClock()).open()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("denied", "data"), [("versioning", b"new"), ("versioning", None), ("versioning versions", b"new")]
 )

@@ -123,6 +123,7 @@ async def test_every_version_keeps_its_id_time_tags_and_lock(site: Site, monkeyp
     assert await site.s3.code("get_object", Bucket="new", Key="a", VersionId=first) == "NoSuchVersion"
 
 
+@pytest.mark.slow
 async def test_later_changes_follow_but_no_lock_is_weakened_and_no_own_write_deleted(site: Site) -> None:
     versions = [await site.foreign(key, b"x", LONG_AGO_MS) for key in "abc"]
     a, b, c = ({"Bucket": "old", "Key": key, "VersionId": one} for key, one in zip("abc", versions, strict=True))
@@ -456,6 +457,7 @@ async def test_repeated_import_keeps_and_reports_tags_that_were_edited_here(site
     assert await import_after_edit("near", "client", replace="all") == ("third", False)
 
 
+@pytest.mark.slow
 async def test_mirror_of_versions_keeps_and_counts_what_clients_wrote_after_its_start(site: Site) -> None:
     arguments = {**await create_plain_pair(site), "versions": "yes", "every": "600", "delete": "yes"}
     await site.s3.call("put_object", Bucket="near", Key="k", Body=b"before")
@@ -473,6 +475,7 @@ async def test_mirror_of_versions_keeps_and_counts_what_clients_wrote_after_its_
         kind._taken_up.clear()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_made_again", [False, True])
 async def test_mirror_of_versions_deletes_nothing_for_a_source_that_was_made_again(site: Site, is_made_again) -> None:
     arguments = {**await create_plain_pair(site), "versions": "yes", "every": "600", "delete": "yes"}

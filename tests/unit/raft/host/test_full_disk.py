@@ -31,6 +31,7 @@ async def test_another_leads_and_the_full_one_follows_again_when_the_leaders_log
         assert not full.fatal
 
 
+@pytest.mark.slow
 async def test_writes_are_refused_reads_answered_and_all_recovers_when_every_log_is_full(tmp_path: Path) -> None:
     async with TestCluster(tmp_path, 3) as cluster:
         leader = await cluster.leader()
@@ -66,6 +67,7 @@ async def test_another_leads_when_the_leaders_database_has_no_space(tmp_path: Pa
         assert not full.fatal
 
 
+@pytest.mark.slow
 async def test_a_lone_node_refuses_and_recovers_when_its_database_has_no_space(tmp_path: Path) -> None:
     async with TestCluster(tmp_path, 1) as cluster:
         node = await cluster.leader()

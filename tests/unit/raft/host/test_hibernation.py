@@ -97,6 +97,7 @@ async def test_another_leader_is_elected_when_the_process_of_a_resting_one_dies(
         await until(lambda: any(node.host.leads(GROUP) for node in rest), "another leader")
 
 
+@pytest.mark.slow
 async def test_another_leader_is_elected_when_a_resting_one_is_cut_off(tmp_path: Path) -> None:
     async with TestCluster(tmp_path, 3, options=RESTFUL) as cluster:
         leader = await cluster_at_rest(cluster)

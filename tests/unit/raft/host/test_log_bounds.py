@@ -89,6 +89,7 @@ class Bench:
         return sum(parse_segment_name(name) is not None for name in self.files.list(DIRECTORY))
 
 
+@pytest.mark.slow
 async def test_the_log_stays_bounded_when_one_key_is_overwritten_for_ever(tmp_path: Path) -> None:
     bench = Bench(tmp_path)
     async with bench.running() as host:

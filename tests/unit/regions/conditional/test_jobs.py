@@ -125,6 +125,7 @@ async def test_import_or_mirror_neither_replaces_nor_deletes_the_clients_object(
     assert (await read_everywhere(world), await us.get("stale")) == ({b"client"}, b"client")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("away", ["eu", "ap"])
 async def test_job_copies_nothing_again_while_the_decider_or_the_last_writer_is_away(tmp_path: Path, away: str) -> None:
     async with federation(tmp_path, "eu", "us", "ap") as world:
@@ -179,6 +180,7 @@ async def count_round_trips(world: World, work: Coroutine[None, None, object]) -
     return rounds
 
 
+@pytest.mark.slow
 async def test_reservations_of_a_batch_and_a_mirrors_deletions_share_their_round_trips(world: World) -> None:
     us, keys = world.sites[1], [f"k{number}" for number in range(2 * writer.KEYS_AT_ONCE)]
     bucket, row = OwnBucket(us.objects, CLOCK, BUCKET), us.meta.view.bucket(BUCKET)

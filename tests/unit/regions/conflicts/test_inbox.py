@@ -59,6 +59,7 @@ async def test_both_sides_are_shown_and_a_stale_decision_is_refused(world: World
         await call(eu, "ShowConflict", key="k")
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("no_trash")
 async def test_losers_of_every_size_are_taken_without_their_customers_key(world: World) -> None:
     eu, us = world.sites

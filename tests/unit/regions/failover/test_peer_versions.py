@@ -91,6 +91,7 @@ async def test_region_that_cannot_be_called_is_served_and_not_asked_for_each_req
     assert (handler.await_count >= 3, len(attempts)) == (True, 1)
 
 
+@pytest.mark.slow
 async def test_health_says_what_to_do_and_takes_the_region_for_alive(pair):
     prober, region = pair.eu.parts.failover.prober, pair.us.region
     prober.is_outdated = pair.links.is_outdated

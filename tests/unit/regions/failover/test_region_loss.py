@@ -244,6 +244,7 @@ def check_seed(seed):
     return verdict.outcome
 
 
+@pytest.mark.slow
 def test_commands_make_the_bucket_serve_in_random_federations():
     outcomes = Counter()
     for seed in range(3_000):

@@ -60,6 +60,7 @@ async def test_copies_go_without_a_trace_and_come_again_with_the_region(world: W
     assert [site.rows(held) for site in world.sites] == [[("plain", 1), ("versions", 1), ("versions", 200_000)]] * 3
 
 
+@pytest.mark.slow
 async def test_nothing_is_dropped_while_a_holder_lacks_what_it_acknowledged(world: World) -> None:
     def lose(_from: str, to: str, request: object) -> object:
         if to != "us" or not isinstance(request, Offer):

@@ -67,6 +67,7 @@ async def test_watch_feeds_gauges_and_reads_only_what_has_changed(tmp_path: Path
             assert size.callbacks()[-1]() == [(3, {"region": "us"})]
 
 
+@pytest.mark.slow
 async def test_two_shards_give_the_tree_of_one_that_holds_all(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Two regions that are apart stand for the shards."""
     monkeypatch.setattr(anti_entropy, "PAGE_ROWS", 2)

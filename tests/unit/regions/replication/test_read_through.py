@@ -29,6 +29,7 @@ from tests.support.fakes.waiting import until
 from tests.support.regions.replication import configure, doors, held_back, refused
 
 
+@pytest.mark.slow
 async def test_what_has_not_come_is_read_and_deleted_and_sent_first(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -93,6 +94,7 @@ async def test_a_loan_ends_when_it_is_damaged_or_replaced(tmp_path: Path, monkey
             await us.get("k")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("joins", [True, False], ids=["it joins", "the bucket moves there"])
 async def test_a_new_region_denies_no_object_before_it_is_seeded(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, joins: bool
@@ -132,6 +134,7 @@ async def test_a_new_region_denies_no_object_before_it_is_seeded(
         assert b"<Key>k</Key>" in (await door.call("GET", "/bkt?list-type=2")).body
 
 
+@pytest.mark.slow
 async def test_extents_are_lent_and_copied_and_only_to_those_who_may_read(tmp_path: Path) -> None:
     async def assemble(door: Gateway, key: str, source: str, span: str) -> None:
         begun = (await door.call("POST", f"/bkt/{key}?uploads")).body.decode()

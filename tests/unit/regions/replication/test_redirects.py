@@ -16,6 +16,7 @@ from tests.support.fakes.regions import federation
 from tests.support.regions.replication import configure, doors, refused
 
 
+@pytest.mark.slow
 async def test_clients_are_sent_on_when_a_region_is_closed_or_lacks_the_bucket(tmp_path: Path) -> None:
     async with federation(tmp_path, "eu", "us") as world, doors(world) as (_, door):
         us = world.sites[1]

@@ -20,6 +20,7 @@ FILTER = f"<Filter><And><Prefix>a/</Prefix>{TAG}</And></Filter>"
 TAGGED = {"x-amz-tagging": "far=yes&other=1"}
 
 
+@pytest.mark.slow
 async def test_a_region_gets_what_rules_choose_and_no_copy_goes_stale(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -63,6 +64,7 @@ async def test_a_region_gets_what_rules_choose_and_no_copy_goes_stale(
         assert [await part.get(key) for key in keys] == [b"untagged", None, b"1", b"1"]
 
 
+@pytest.mark.slow
 async def test_a_marker_follows_a_version_that_it_had_overtaken(tmp_path: Path) -> None:
     async with federation(tmp_path, "eu", "us") as world, doors(world) as (eu, _):
         whole, part = world.sites
@@ -89,6 +91,7 @@ async def test_lag_and_comparisons_go_on_when_one_bucket_has_unreadable_settings
         assert "cannot read" in str(found.trouble)
 
 
+@pytest.mark.slow
 async def test_stale_copies_seed_no_region_that_is_added_later(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(shard_config, "TOMBSTONE_MS_MIN", -DAY_MS)
     async with federation(tmp_path, "eu", "us", "ap") as world:

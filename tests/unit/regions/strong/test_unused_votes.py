@@ -30,6 +30,7 @@ async def test_a_request_that_changes_nothing_leaves_no_row(eu: Site, us: Site, 
     assert not any(site.rows("SELECT 1 FROM votes UNION SELECT 1 FROM drafts") for site in (eu, us))
 
 
+@pytest.mark.slow
 @in_two_regions
 async def test_many_deleted_keys_only_warn_without_a_quota(eu: Site, us: Site, net: Nemesis) -> None:
     await make_strong(eu)
@@ -38,6 +39,7 @@ async def test_many_deleted_keys_only_warn_without_a_quota(eu: Site, us: Site, n
         assert ["bkt tracks 1000000000 deleted keys:" in line for line in eu.parts.warnings()] == [True]
 
 
+@pytest.mark.slow
 @in_two_regions
 async def test_the_smallest_quota_bounds_deleted_keys(eu: Site, us: Site, net: Nemesis) -> None:
     await make_strong(eu)

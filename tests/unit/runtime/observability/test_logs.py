@@ -270,6 +270,7 @@ def test_text_form_escapes_a_quoted_field_once() -> None:
     assert r"'a b\x1b\r\n'" in stream.getvalue()
 
 
+@pytest.mark.slow
 def test_every_warning_says_what_to_do() -> None:
     """An event that needs no action is logged as info."""
     sources = {path: path.read_text() for path in Path(dwd.__file__).parent.rglob("*.py")}

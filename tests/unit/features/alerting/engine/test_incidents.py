@@ -16,6 +16,7 @@ from tests.support.fakes.alert_cluster import CHAT, DISK, NODE, PAGER, AlertClus
 from tests.unit.features.alerting.engine.stories import SETTLED, acknowledge, escalate, silence, states_of, story
 
 
+@pytest.mark.slow
 @story
 async def test_storm_of_a_thousand_becomes_few_messages_and_crowds_out_nothing(cluster: AlertCluster) -> None:
     for number in range(states.ALERTS_PER_RULE_MAX + 5):

@@ -53,6 +53,7 @@ def test_promtool_accepts_the_rules() -> None:
     promtool("check", "rules", "--lint-fatal", str(RULES))
 
 
+@pytest.mark.slow
 def test_thresholds_rates_ratios_and_absences_fire_and_end(tmp_path: Path) -> None:
     down, up = f'dwd_cluster_member_down{{{N1}, member="n2"}}', f"dwd_process_uptime_seconds{{{N2}}}"
     away = f'dwd_cluster_member_maintenance{{{N1}, member="n2"}}'

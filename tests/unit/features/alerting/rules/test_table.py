@@ -5,6 +5,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from string import Formatter
 
+import pytest
+
 from dwctl import manual
 from dwd.features.alerting.core.rule import Rule
 from dwd.features.alerting.rules.table import all_rules
@@ -50,6 +52,7 @@ def faults(rule: Rule) -> Iterator[str]:
         yield f"there is no {rule.runbook}"
 
 
+@pytest.mark.slow
 def test_rules_name_only_metrics_labels_rules_and_pages_that_exist() -> None:
     metrics.declared()
     assert len(RULE) == len(all_rules()) >= 40

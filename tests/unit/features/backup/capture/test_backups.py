@@ -239,6 +239,7 @@ async def test_every_moment_comes_back_when_clients_write_through_backups(scene:
     assert (await scene.saved(), len(await scene.holds())) == (scene.held, 1)
 
 
+@pytest.mark.slow
 async def test_archive_is_whole_when_the_target_was_full_or_away(scene: Scene, monkeypatch: pytest.MonkeyPatch) -> None:
     async def full(*_: object) -> bool:
         raise NoSpace("test.full", "the target is full")

@@ -186,6 +186,7 @@ def states(draw):
     )
 
 
+@pytest.mark.slow
 @settings(max_examples=40, deadline=None)
 @given(states(), states())
 def test_changes_rebuild_the_state_and_its_fingerprint(base, state):

@@ -102,6 +102,7 @@ async def test_scan_ends_when_clients_delete_more_than_the_hold_limit(store, rea
     assert (await store.read_backup())[1] == store.model
 
 
+@pytest.mark.slow
 async def test_failed_incremental_backup_is_continued_after_a_prune(store, reads, monkeypatch):
     async def fail(*_):
         raise StorageFailed("test.failed", "the target failed")
@@ -125,6 +126,7 @@ async def test_failed_incremental_backup_is_continued_after_a_prune(store, reads
     assert not await repo_lock.list_kept_trees(store.parts, "vault")
 
 
+@pytest.mark.slow
 async def test_prune_runs_during_a_long_scan_and_deletes_none_of_its_files(store, reads, rounds, monkeypatch):
     async def start_prune(_builder, number):
         if number == 2:
@@ -168,6 +170,7 @@ async def test_long_run_waits_for_a_target_that_has_failed(store, monkeypatch):
     assert (await store.read_backup())[1] == store.model
 
 
+@pytest.mark.slow
 async def test_slice_ends_within_a_large_object_and_the_next_resumes_there(store, reads, monkeypatch):
     async def record_position(builder, _):
         positions.append(builder._cursor.scanned.key)

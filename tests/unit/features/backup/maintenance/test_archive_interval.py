@@ -94,6 +94,7 @@ def test_cluster_file_keeps_the_interval_when_it_names_none(stored, written, wan
     assert BackupPolicyHandler.normalize(None, "p", entry, current).archive_interval_seconds == wanted
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cloud", [True, False], indirect=True)
 @pytest.mark.parametrize(
     ("interval", "step", "steps"), [(0, 20, 30), (1, 1, 12), pytest.param(0, 1, 600, marks=pytest.mark.slow)]

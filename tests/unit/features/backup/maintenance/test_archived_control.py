@@ -59,6 +59,7 @@ async def archive(keep, monkeypatch):
     return made
 
 
+@pytest.mark.slow
 async def test_every_state_is_restored_and_counts_as_saved(archive):
     drift, kinds = ControlDrift(archive.dr, Scope()), []
     for number in range(12):
@@ -81,6 +82,7 @@ async def test_small_store_gets_whole_states(archive, monkeypatch):
     assert [await archive.ship(CreateUser(name=user)) for user in ("ann", "bob")] == [False, False]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_shipped_first", [True, False])
 async def test_prune_leaves_no_changes_without_their_base(archive, is_shipped_first):
     """The archiver has not yet heard of the newer backup, as during a run."""
@@ -127,6 +129,7 @@ async def test_many_changes_to_a_damaged_base_do_not_hide_the_intact_state_befor
     assert b'"ann"' in await view.control()
 
 
+@pytest.mark.slow
 async def test_changes_that_arrive_after_a_prune_still_have_their_base(archive, monkeypatch):
     earlier, late, store = (await archive.read_cursor()).last.cut, [], Repository.store_sealed
     await archive.keep.back_up("b")

@@ -75,6 +75,7 @@ async def test_nothing_is_blocked_replaced_or_lost_when_any_request_may_fail(kee
     assert not cloud.current("r/partial/lock-")
 
 
+@pytest.mark.slow
 async def test_prune_keeps_the_files_of_a_manifest_whose_writer_is_gone(keep, cloud):
     await keep.retain(last=5)
     await keep.back_up("a")
@@ -88,6 +89,7 @@ async def test_prune_keeps_the_files_of_a_manifest_whose_writer_is_gone(keep, cl
     await keep.done("backup.verify", repo="r", depth="content")
 
 
+@pytest.mark.slow
 async def test_packs_stay_protected_when_a_segment_may_still_arrive(keep, cloud):
     await keep.back_up("a")
     cloud.fault = lambda kind, key: LATE if kind == "PUT" and "/0000000000000000/" in key else None
@@ -100,6 +102,7 @@ async def test_packs_stay_protected_when_a_segment_may_still_arrive(keep, cloud)
     assert await keep.ship("c") in await keep.restorable()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cloud", [True], indirect=True)
 async def test_backup_is_whole_when_its_manifest_arrives_after_a_prune(keep, cloud):
     await keep.retain(last=1)
@@ -131,6 +134,7 @@ async def test_repaired_file_stays_when_deletions_arrive_late(keep, cloud):
     assert await repository.load("control/file") == b"intact"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("releaser", ["this cluster", "release 1.3"])
 async def test_legal_hold_stays_when_an_earlier_release_arrives_late(keep, cloud, releaser):
     await keep.retain(last=1)
@@ -149,6 +153,7 @@ async def test_legal_hold_stays_when_an_earlier_release_arrives_late(keep, cloud
     assert await read_legal_hold(reader.repository, await reader.manifest("b1")) == "second case"
 
 
+@pytest.mark.slow
 async def test_legal_hold_of_release_1_3_is_protected_after_a_verification(keep, cloud):
     await keep.back_up("a")
     await (await keep.reader()).repository.store("holds/0000000001", b"case")
@@ -163,6 +168,7 @@ def leave_old_lock(cloud, path):
     cloud.unix_ms += 901_000
 
 
+@pytest.mark.slow
 async def test_backup_skips_the_number_that_release_1_3_left_locked(keep, cloud):
     await keep.back_up("a")
     leave_old_lock(cloud, "manifests/0000000002")
@@ -174,6 +180,7 @@ async def test_backup_skips_the_number_that_release_1_3_left_locked(keep, cloud)
     await keep.done("backup.prune", repo="r")
 
 
+@pytest.mark.slow
 async def test_status_names_the_unlock_command_when_release_1_3_left_the_configuration_locked(keep, cloud):
     await keep.back_up("a")
     await keep.back_up("a")
@@ -185,6 +192,7 @@ async def test_status_names_the_unlock_command_when_release_1_3_left_the_configu
     assert not (await keep.call("ShowRepository")).alarms
 
 
+@pytest.mark.slow
 async def test_prune_keeps_old_versions_and_operators_are_told(keep, cloud):
     context = FakeContext(components={dr_context: keep.parts})
     await keep.back_up("a")
@@ -201,6 +209,7 @@ async def test_prune_keeps_old_versions_and_operators_are_told(keep, cloud):
     assert not await kept_versions.gather_findings(context)
 
 
+@pytest.mark.slow
 async def test_backup_is_whole_when_the_target_was_full_at_its_manifest(keep, cloud, monkeypatch):
     act, stages = cloud._act, []
 
@@ -222,6 +231,7 @@ async def test_backup_is_whole_when_the_target_was_full_at_its_manifest(keep, cl
     assert not (await keep.node.run("backup.verify", repo="r", depth="content")).error
 
 
+@pytest.mark.slow
 async def test_backup_inherits_no_damage_when_deletions_of_a_verification_arrive_late(keep, cloud):
     await keep.retain(last=1)
     await keep.back_up("a")

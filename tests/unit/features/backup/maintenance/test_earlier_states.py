@@ -16,6 +16,7 @@ async def reattach(keep, advice):
     await keep.call("AddRepository", location=re.search(r"cloud:\S+", advice)[0], identity=keep.identity.text())
 
 
+@pytest.mark.slow
 async def test_junk_is_ignored_when_it_is_dated_before_the_backup(keep, cloud, monkeypatch):
     monkeypatch.setattr(as_of, "BATCH", 2)
     stamps = [await keep.back_up("a"), await keep.ship("b")]

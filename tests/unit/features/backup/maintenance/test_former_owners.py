@@ -100,6 +100,7 @@ async def test_state_is_restored_when_a_late_segment_overlaps_its_replacement(ke
     assert await read_latest(keep) == [FIRST, SECOND, LATE]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("watermark", [30, 40])
 async def test_late_segment_does_not_count_when_its_cluster_takes_the_repository_back(keep, former, watermark):
     await back_up(former, [FIRST], 10)

@@ -100,6 +100,7 @@ async def test_job_is_refused_when_it_names_no_backup(keep: Keep, backup: str) -
         await keep.node.start("backup.lock", repo="r", backup=backup, after="hold")
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("cloud")
 @pytest.mark.parametrize("reasons", [["case 7"], ["case 7", None, "case 8", None]])
 async def test_backup_on_s3_is_pruned_when_the_files_of_its_hold_were_deleted(keep: Keep, reasons: list) -> None:

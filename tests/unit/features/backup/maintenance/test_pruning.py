@@ -142,6 +142,7 @@ async def test_nothing_is_removed_when_what_stays_is_not_whole(keep: Keep, monke
     assert keep.files("") == before
 
 
+@pytest.mark.slow
 async def test_force_spares_the_files_of_a_held_backup_when_its_manifest_is_lost(keep: Keep) -> None:
     async def packs_after_force() -> int:
         book = keep.parts.jobs

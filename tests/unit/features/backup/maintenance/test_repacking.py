@@ -23,6 +23,7 @@ def packed_bytes(keep: Keep) -> int:
     return sum(one.stat().st_size for one in keep.files("packs"))
 
 
+@pytest.mark.slow
 async def test_dead_bytes_go_when_the_run_dies_after_each_write(keep: Keep, monkeypatch: pytest.MonkeyPatch) -> None:
     async def mortal(target: DirectoryTarget, path: str, pieces: Any) -> bool:
         created = await put(target, path, pieces)

@@ -33,6 +33,7 @@ from tests.unit.features.backup.maintenance.conftest import BUCKET, Keep, flip
 __all__ = ["dwctl"]
 
 
+@pytest.mark.slow
 async def test_plain_bytes_come_back_across_an_air_gap(
     keep: Keep, dwctl: Callable[..., Ran], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -307,6 +307,7 @@ async def test_backup_is_committed_when_its_whole_scan_was_saved_in_format_one(s
     assert not (await store.scan()).findings
 
 
+@pytest.mark.slow
 async def test_packs_of_format_one_are_kept_when_its_tree_is_continued(store):
     store.format = 1
     await store.back_up([hashed(n, blocks=n % 2) for n in range(200)])
@@ -486,6 +487,7 @@ async def contents_of_last_branch(store, root):
     return [run.path for partition in branch for run in partition.runs]
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("_large")
 async def test_every_needed_file_stays_locked_when_only_new_files_are_locked_by_most_backups(tmp_path):
     store = Store(tmp_path)

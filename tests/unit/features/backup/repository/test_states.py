@@ -43,6 +43,7 @@ async def writer(target, tmp_path):
     return await new_writer(target, tmp_path)
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(20), deadline=None, derandomize=True, suppress_health_check=list(HealthCheck))
 @given(rounds=st.lists(st.lists(st.tuples(VERSIONS, st.booleans()), min_size=6, max_size=20), min_size=2, max_size=3))
 async def test_pages_and_archive_equal_a_model_when_changes_are_random(rounds, tmp_path, monkeypatch):

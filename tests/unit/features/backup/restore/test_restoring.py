@@ -47,6 +47,7 @@ def files(folder: Path) -> dict[Path, int]:
     return {path: path.stat().st_mtime_ns for path in folder.rglob("*")}
 
 
+@pytest.mark.slow
 async def test_every_kind_of_version_comes_back_exactly_in_another_cluster(
     site: Site, fresh: Site, tmp_path: Path
 ) -> None:
@@ -214,6 +215,7 @@ class Killed(Exception):
     pass
 
 
+@pytest.mark.slow
 async def test_another_runner_goes_on_after_every_proposal(
     site: Site, fresh: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -270,6 +272,7 @@ def test_unclear_wish_is_refused(said: dict[str, str]) -> None:
         parse_spec({"repo": "vault", **said})
 
 
+@pytest.mark.slow
 async def test_object_made_of_a_piece_of_another_is_proven_here_and_elsewhere(site: Site, fresh: Site) -> None:
     await site.objects.set_bucket_at_rest(OWNER, "photos", compression=3, deadline=soon())
     data, where = b"abcdefg" * MIB, (OWNER, "photos", "piece")

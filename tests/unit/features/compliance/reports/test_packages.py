@@ -68,6 +68,7 @@ async def test_every_altered_byte_and_every_cut_is_found() -> None:
     assert fault(good[:-SEAL_BYTES] + good[-SEAL_BYTES:].upper())
 
 
+@pytest.mark.slow
 async def test_bombs_are_not_unpacked() -> None:
     good, zeros = await package(), bytes(32 * MIB)
     honest = repacked(good, (TRAIL, zeros), without=TRAIL)

@@ -36,6 +36,7 @@ SAVED = {
 }
 
 
+@pytest.mark.slow
 def test_files_of_one_pattern_may_be_saved_in_any_way(sql: Sql) -> None:
     files = {f"b/{name}.csv": data for name, data in SAVED.items()}
     files["b/packed.csv.gz"] = gzip.compress(CLEAN.encode("utf-32"))

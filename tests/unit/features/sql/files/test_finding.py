@@ -80,6 +80,7 @@ async def test_files_of_tables_with_a_log_are_recognised_from_above_and_below(la
         assert [one.table for one in await lake.files().find(f"bkt/{named}")] == [""]
 
 
+@pytest.mark.slow
 def test_url_in_the_place_of_a_table_reads_its_files(sql):
     files = {"b/Key.csv": b"n\n10\n", "b/key.csv": b"n\n20\n", "b/it's.csv": b"n\n30\n"}
     text = """

@@ -96,6 +96,7 @@ def test_read_is_refused_when_options_or_formats_are_wrong(sql: Sql, call: str, 
     assert (caught.value.code, caught.value.fields["position"]) == ("sql.invalid_read", 6)
 
 
+@pytest.mark.slow
 def test_parquet_is_read_only_in_the_columns_groups_and_partitions_that_are_needed(sql: Sql) -> None:
     rows, noise = GROUPS * GROUP_ROWS, hashlib.shake_128().digest
     wide = {name: pa.Array.from_buffers(pa.int64(), rows, [None, pa.py_buffer(noise(8 * rows))]) for name in "abcd"}

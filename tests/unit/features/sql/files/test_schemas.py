@@ -234,6 +234,7 @@ def test_parquet_is_read_when_the_entry_of_arrow_is_damaged() -> None:
     assert InProcess({"b/0.parquet": data, "b/1.parquet": data}).run("SELECT sum(a) FROM read('b/*')") == [(2,)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", ["csv", "json", "parquet"])
 def test_a_folder_hides_a_column_only_if_both_agree(form: str) -> None:
     files = {f"b/batch={batch}/t.{form}": file_of(form, batch=batch, size=5) for batch in (1, 2)}

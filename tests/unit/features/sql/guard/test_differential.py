@@ -57,6 +57,7 @@ def test_handwritten_queries_mean_the_same(shop: duckdb.DuckDBPyConnection) -> N
     compare(shop, ordinary.handwritten())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [15, pytest.param(1000, marks=pytest.mark.campaign)])
 def test_generated_queries_mean_the_same_also_with_edits(shop: duckdb.DuckDBPyConnection, count: int) -> None:
     count = by_form(short=min(count, 100), long=count)

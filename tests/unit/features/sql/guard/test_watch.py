@@ -78,6 +78,7 @@ def test_templates_of_a_scanner_are_filled_and_put_at_the_boundaries_that_fit(tm
     assert made["text"].text.endswith(f"where (key = '{value}')")
 
 
+@pytest.mark.slow
 def test_attacks_are_found() -> None:
     some = attacks.sample(1000)
     assert sum(bool(detect_injections(attack.statement)) for attack in some) >= rates.DETECTION_MIN * len(some)

@@ -35,6 +35,7 @@ def test_name_of_a_with_query_is_never_bound_outside_it() -> None:
     assert [text for text in texts_for(query) if "duckdb_views" in text and "WITH" not in text] == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("query", [wide, chained])
 def test_bound_text_grows_linearly(query: Callable[[int], str]) -> None:
     small, large = (sum(map(len, texts_for(query(count)))) for count in (8, 32))

@@ -45,6 +45,7 @@ class DirectNodes:
         await self.local[node].cut_logs(marks)
 
 
+@pytest.mark.slow
 async def test_dry_run_changes_nothing_and_no_log_keeps_a_later_entry_after_the_way_back(tmp_path: Path) -> None:
     """The runner has no replica of the shard, so only the shard itself can tell it the shard's version."""
     job: Any = SoloJob(JobPlan(steps=("all",)), {})

@@ -261,6 +261,7 @@ def examiner(machine: Machine, *, clock: Clock = CLOCK, seconds: float = 60) -> 
     return Examiner(machine.release_dir, config, marker=marker, own_faults=tuple, clock=clock, seconds=seconds)
 
 
+@pytest.mark.slow
 async def test_release_is_run_once_when_it_has_passed_and_nothing_changes(machine: Machine) -> None:
     clock = ManualClock()
     asking = examiner(machine, clock=clock)
@@ -290,6 +291,7 @@ async def test_later_release_tells_its_own_series_and_what_its_trial_found(machi
     assert found == Fitness(series=Series(name="2.0", follows="1.1", version=19), faults=("the log cannot be opened",))
 
 
+@pytest.mark.slow
 async def test_release_is_unfit_when_it_fails_hangs_or_talks_nonsense(machine: Machine) -> None:
     async def fault(seconds: float = 60) -> str:
         (only,) = (await examiner(machine, seconds=seconds).examine(NEW)).faults
