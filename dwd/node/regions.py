@@ -134,8 +134,7 @@ class NodeRegions:
         anti_entropy = AntiEntropy(meta=meta, links=purged, clock=clock, silences=gossip.silences)
         prober = RegionProber(meta=meta, links=links, lag=lag, anti_entropy=anti_entropy, clock=clock)
         wake, is_paused = partial(workers.wake, Sender.name), partial(_is_paused, workers, Sender.name)
-        counted = replace(purged, links=GuardedLinks(links, partial(require_counted, meta.view), clock))
-        sender = Sender(context=objects, links=counted, throttle=throttle, tasks=tasks, wake=wake, is_paused=is_paused)
+        sender = Sender(context=objects, links=purged, throttle=throttle, tasks=tasks, wake=wake, is_paused=is_paused)
         switch, self._reconciler, self._votes = serve_strong_buckets(
             objects, links=links, paxos=paxos, gate=gate, sender=sender, watermarks=watermarks, rng=rng
         )
@@ -228,6 +227,7 @@ class NodeRegions:
             federation=lambda: None if view.topology_or_none() is None else view.federation(),
             clock=node_context.clock,
             count_nodes=lambda: len(view.topology().nodes),
+            check_request=partial(require_counted, view),
         )
         async with AsyncExitStack() as stack:
             stack.push_async_callback(links.close)

@@ -5,6 +5,7 @@ from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, aclosing, contextmanager
 from dataclasses import field, replace
 from itertools import accumulate
+from typing import Any
 
 from dwd.base.errors import Corrupt, DwError, InvalidArgument, InvariantViolation, Unavailable
 from dwd.base.failovers import Failover
@@ -21,7 +22,7 @@ from dwd.meta.core.shard.rows import PlacedBlock
 from dwd.meta.view import ControlView
 from dwd.objects.context import Context
 from dwd.objects.core.headers import decode_if_extended
-from dwd.regions.membership.ports import Links
+from dwd.regions.membership.ports import Ask, Links
 from dwd.regions.replication import payload_codec, replacements
 from dwd.regions.replication.block_pipeline import BlockProgress, send_blocks
 from dwd.regions.replication.delegation import Delegates
@@ -434,14 +435,14 @@ def _split_by_size(entries: Sequence[SharedEntry]) -> Iterator[list[SharedEntry]
     yield batch
 
 
-async def require_counted(view: ControlView, peer: Region, *, deadline: float) -> None:
-    """Raises Unavailable while `awaited_count` returns a failover. It guards the sender's links.
+def require_counted(view: ControlView, request: Ask[Any]) -> None:
+    """Raises Unavailable for a request that delivers changes, while `awaited_count` returns a failover.
 
-    Hazard: nothing may be awaited between this check and the request. If the region learned of its failover meanwhile,
-    the request would carry the new epoch, and deliver changes that were never counted.
+    Hazard: call it after reading the request's epoch. If the region learned of its failover between the check and that
+    read, the request would carry the new epoch, and deliver changes that were never counted.
     """
-    del peer, deadline
-    _raise_if_counting(view)
+    if isinstance(request, Offer | OfferPiece):
+        _raise_if_counting(view)
 
 
 def _raise_if_counting(view: ControlView) -> None:

@@ -8,11 +8,13 @@ from dataclasses import dataclass
 from typing import Any
 
 from dwd.base.errors import DwError, InvariantViolation, Unavailable
-from dwd.base.regions import Federation, Region
+from dwd.base.regions import Region
 from dwd.meta.codec import decode_value, encode_value, reply_type_of
+from dwd.meta.view import ControlView
 from dwd.regions.membership.admission import require_admitted
 from dwd.regions.membership.ports import Ask
 from dwd.regions.replication.messages import Offer, OfferPiece
+from dwd.regions.replication.object_replicator import require_counted
 from tests.sim.regions.report import Report
 from tests.support.fakes.virtual_time import SeededRng
 
@@ -53,10 +55,10 @@ class SimLinks:
         self,
         wan: Wan,
         name: str,
-        federation: Callable[[], Federation | None],
+        view: ControlView,
         spawn: Callable[[Coroutine[Any, Any, None]], None],
     ) -> None:
-        self._wan, self._name, self._federation, self._spawn = wan, name, federation, spawn
+        self._wan, self._name, self._view, self._spawn = wan, name, view, spawn
         self._handlers: dict[type[Any], Callable[[Region, Any], Awaitable[object]]] = {}
         wan.ends[name] = self
 
@@ -64,8 +66,9 @@ class SimLinks:
         self._handlers[kind] = handler
 
     async def ask[A](self, region: Region, request: Ask[A], *, deadline: float) -> A:
-        wan, loop, here = self._wan, asyncio.get_running_loop(), self._federation()
+        wan, loop, here = self._wan, asyncio.get_running_loop(), self._view.federation()
         assert here is not None
+        require_counted(self._view, request)
         answers: asyncio.Queue[bytes | DwError] = asyncio.Queue()
 
         async def serve(end: SimLinks) -> None:
@@ -86,7 +89,7 @@ class SimLinks:
         return found
 
     async def _answer(self, caller: Region, request: Ask[Any]) -> bytes | DwError:
-        federation = self._federation()
+        federation = self._view.federation()
         if federation is None:
             return Unavailable("federation.none", "the region is in no federation yet")
         try:

@@ -227,7 +227,7 @@ class Site:
         self.workers = WorkerRunner(self._tasks, clock, rng)
         regions = NodeRegions(
             cluster=cluster,
-            links=SimLinks(self.wan, self.name, meta.view.federation, self.spawn),
+            links=SimLinks(self.wan, self.name, meta.view, self.spawn),
             objects=self.context,
             ring=self.ring,
             rng=rng,

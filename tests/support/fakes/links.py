@@ -6,10 +6,12 @@ from typing import Any
 
 from dwd.base.errors import Unavailable
 from dwd.base.limits import MESSAGE_BYTES_MAX
-from dwd.base.regions import Federation, Region
+from dwd.base.regions import Region
 from dwd.meta.codec import decode_value, encode_value, reply_type_of
+from dwd.meta.view import ControlView
 from dwd.regions.membership.admission import require_admitted
 from dwd.regions.membership.ports import Ask
+from dwd.regions.replication.object_replicator import require_counted
 
 
 class Wires:
@@ -33,8 +35,8 @@ class Wires:
 class MemoryLinks:
     """Implements `Links`."""
 
-    def __init__(self, wires: Wires, name: str, federation: Callable[[], Federation | None]) -> None:
-        self._wires, self._federation = wires, federation
+    def __init__(self, wires: Wires, name: str, view: ControlView) -> None:
+        self._wires, self._view = wires, view
         self._handlers: dict[type[Any], Callable[[Region, Any], Awaitable[object]]] = {}
         wires.ends[name] = self
 
@@ -44,8 +46,9 @@ class MemoryLinks:
     async def ask[A](self, region: Region, request: Ask[A], *, deadline: float) -> A:
         await asyncio.sleep(0)
         end, kind = self._wires.ends[region.name], type(request)
-        here, there = self._federation(), end._federation()
+        here, there = self._view.federation(), end._view.federation()
         assert here is not None
+        require_counted(self._view, request)
         lost = Unavailable("federation.unreachable", f"region {region.name} does not answer")
         if there is None or (here.own.name, region.name) in self._wires.cuts:
             raise lost

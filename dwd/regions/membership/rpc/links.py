@@ -95,8 +95,10 @@ class GrpcLinks:
         federation: Callable[[], Federation | None],
         clock: Clock,
         count_nodes: Callable[[], int] = lambda: 1,
+        check_request: Callable[[Ask[Any]], None] = lambda _: None,
     ) -> None:
-        self._count_nodes = count_nodes
+        """`check_request` may refuse an outgoing request. It is called after the request's epoch has been read."""
+        self._count_nodes, self._check_request = count_nodes, check_request
         self._unanswered_bytes: Counter[_ChannelKey] = Counter()
         self._proxies = proxies
         self._credential = credential
@@ -220,6 +222,7 @@ class GrpcLinks:
 
     async def ask[A](self, region: Region, request: Ask[A], *, deadline: float) -> A:
         encoded, metadata = encode_value(request), self._build_call_metadata()
+        self._check_request(request)
         addresses, fallbacks = self.list_configured_addresses(region), self.list_fallbacks(region)
         failures: list[str] = []
         refusals: dict[str, DwError] = {}

@@ -5,6 +5,7 @@ import socket
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
+from functools import partial
 from typing import Any
 from unittest.mock import AsyncMock, Mock
 
@@ -13,14 +14,18 @@ import pytest
 from dwd.base.errors import DwError, NotFound, PermissionDenied, Unavailable, VersionRefused
 from dwd.base.ids import ClusterId, NodeId, RegionId
 from dwd.base.regions import Federation, FederationConfig, Region, RegionState
+from dwd.meta.core.versions import OLDEST_SERVED
 from dwd.meta.region_routes import UNIDENTIFIED
 from dwd.net.pki.authority import Authority, create_authority
 from dwd.net.pki.credentials import Credential, generate_key_and_csr
 from dwd.net.rpc.calls import call
+from dwd.regions.failover.messages import ActiveVersion, AskActiveVersion
+from dwd.regions.failover.peer_versions import VersionedLinks
 from dwd.regions.membership.messages import CharterNews, Greeting
 from dwd.regions.membership.ports import Ask
 from dwd.regions.membership.rpc.links import GrpcLinks
 from dwd.regions.replication.messages import Offer
+from dwd.regions.replication.object_replicator import require_counted
 from dwd.testing.fault_proxy import FaultProxy
 from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.support.fakes.waiting import PATIENCE_SECONDS, until
@@ -59,6 +64,7 @@ class Listening:
 
         self.links.serve(Greeting, greeted)
         self.links.serve(Offer, offered)
+        self.links.serve(AskActiveVersion, AsyncMock(return_value=ActiveVersion(version=OLDEST_SERVED)))
 
     def federation(self, own: int = 0) -> Federation:
         return Federation(
@@ -124,6 +130,35 @@ async def test_fenced_or_removed_region_may_only_ask_for_the_news(eu: Listening)
     with pytest.raises(PermissionDenied):
         await eu.asked(node_of(US), OFFER)
     assert (await eu.asked(node_of(US), HELLO)).revision == 2
+
+
+@pytest.mark.parametrize("learns_at", range(3))
+async def test_fenced_region_delivers_nothing_whenever_it_learns_of_its_failover(
+    eu: Listening, learns_at: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The region's view is read for the version query's epoch, for the offer's epoch, and for the check."""
+    eu.change_us(epoch=2)
+    reads = []
+
+    def has_learned() -> bool:
+        reads.append(None)
+        return len(reads) > learns_at
+
+    monkeypatch.setattr("dwd.regions.replication.object_replicator.awaited_count", lambda _: has_learned() or None)
+    links = GrpcLinks(
+        listen="",
+        proxies={},
+        credential=node_of(US),
+        federation=lambda: eu.federation(1) if has_learned() else eu.caller,
+        clock=CLOCK,
+        check_request=partial(require_counted, Mock()),
+    )
+    region = replace(eu.regions[0], endpoints=(eu.address,))
+    try:
+        with pytest.raises(Unavailable, match=r"geo\.counting"):
+            await VersionedLinks(links, CLOCK).ask(region, OFFER, deadline=soon())
+    finally:
+        await links.close()
 
 
 async def test_new_authority_is_trusted_once_the_charter_names_it(eu: Listening) -> None:
