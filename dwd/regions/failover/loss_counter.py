@@ -8,9 +8,9 @@ A change is lost if the target lacks it when asked, so no clocks are compared. T
 changes, so a lost write that was since overwritten elsewhere is counted by its conflict record.
 If that happens during the count, the backlog lists the write a second time, so the count remembers what it has seen.
 
-Invariant: no node of the fenced region delivers a change before the count. One that has not learned of the failover
-sends the old epoch, which the target refuses. One that has, waits (`require_counted`). The epoch and the failover's
-record are stored in one step, so no node knows one without the other.
+Invariant: before the count, no node of the fenced region sends a change to a region that knows of the failover. One
+that has not learned of it sends the old epoch, which is refused. One that has, waits (`require_counted`). The epoch and
+the failover's record are stored in one step, so no node knows one without the other.
 """
 
 import hashlib

@@ -453,7 +453,7 @@ def _raise_if_counting(view: ControlView) -> None:
 def awaited_count(view: ControlView) -> Failover | None:
     """Returns the failover for which this region still has to count its unreplicated changes, or None.
 
-    The count corrects the failover's recorded RPO, and the region sends nothing until then.
+    The count corrects the failover's recorded RPO, and the region sends no object changes until then.
     """
     fence = None if (federation := view.federation()) is None else federation.find_unassessed_failover()
     return None if fence is None or view.topology().setting(SENT_UNCOUNTED) == fence.name else fence

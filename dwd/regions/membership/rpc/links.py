@@ -94,8 +94,8 @@ class GrpcLinks:
         credential: Credential,
         federation: Callable[[], Federation | None],
         clock: Clock,
+        check_request: Callable[[Ask[Any]], None],
         count_nodes: Callable[[], int] = lambda: 1,
-        check_request: Callable[[Ask[Any]], None] = lambda _: None,
     ) -> None:
         """`check_request` may refuse an outgoing request. It is called after the request's epoch has been read."""
         self._count_nodes, self._check_request = count_nodes, check_request

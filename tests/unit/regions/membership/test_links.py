@@ -32,6 +32,7 @@ from tests.support.fakes.waiting import PATIENCE_SECONDS, until
 
 EU, US, AP, STRANGER = (create_authority(ClusterId(f"{number:032x}"), clock=CLOCK) for number in range(1, 5))
 HELLO, OFFER = Greeting(revision=1), Offer(bucket="b", identity=1, versions=())
+make_links = partial(GrpcLinks, check_request=lambda _: None)
 
 
 def node_of(authority: Authority) -> Credential:
@@ -52,7 +53,7 @@ class Listening:
         ]
         self.caller = self.federation(1)
         self.address = ""
-        self.links = GrpcLinks(
+        self.links = make_links(
             listen="127.0.0.1:0", proxies={}, credential=node_of(EU), federation=self.federation, clock=CLOCK
         )
 
@@ -78,7 +79,7 @@ class Listening:
     async def asked[A](
         self, credential: Credential, request: Ask[A], *, meant: int = 0, also: tuple[str, ...] = ()
     ) -> A:
-        links = GrpcLinks(listen="", proxies={}, credential=credential, federation=lambda: self.caller, clock=CLOCK)
+        links = make_links(listen="", proxies={}, credential=credential, federation=lambda: self.caller, clock=CLOCK)
         try:
             region = replace(self.regions[meant], endpoints=(self.address, *also))
             return await links.ask(region, request, deadline=soon())
@@ -174,7 +175,7 @@ async def test_next_endpoint_is_asked_when_one_is_dead(eu: Listening) -> None:
 
 
 async def test_region_is_too_old_for_a_request_only_when_all_its_endpoints_are(eu: Listening) -> None:
-    older = GrpcLinks(listen="127.0.0.1:0", proxies={}, credential=node_of(EU), federation=eu.federation, clock=CLOCK)
+    older = make_links(listen="127.0.0.1:0", proxies={}, credential=node_of(EU), federation=eu.federation, clock=CLOCK)
     address = f"127.0.0.1:{await older.start()}"
     try:
         assert (await eu.asked(node_of(US), HELLO, also=(address,))).revision == 2
@@ -200,7 +201,7 @@ async def test_an_endpoint_passes_only_when_it_leads_to_the_own_cluster(
     eu: Listening, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("dwd.regions.membership.rpc.links.KNOCK_SECONDS", 60)
-    us = GrpcLinks(listen="", proxies={}, credential=node_of(US), federation=lambda: None, clock=CLOCK)
+    us = make_links(listen="", proxies={}, credential=node_of(US), federation=lambda: None, clock=CLOCK)
     assert not await eu.links.probe_listener(eu.address)
     assert await us.probe_listener(eu.address)
     assert await eu.links.probe_listener("127.0.0.1:1")
@@ -229,7 +230,7 @@ async def test_large_requests_get_connections_of_their_own_as_far_as_the_listene
     eu: Listening, monkeypatch: pytest.MonkeyPatch, nodes: int, stripes: int
 ) -> None:
     monkeypatch.setattr("dwd.regions.membership.rpc.links.STRIPE_REQUESTS", 1)
-    links = GrpcLinks(
+    links = make_links(
         listen="",
         proxies={},
         credential=node_of(US),
@@ -252,7 +253,7 @@ async def two_endpoints(eu: Listening, silent: set[int]) -> AsyncIterator[tuple[
     """Yields links to eu, whose endpoints 1 and 2 drop all packets while they are in `silent`."""
     directory = Mock(address=lambda _: eu.address)
     proxy = FaultProxy(NodeId(0), directory, is_cut=lambda *ends: bool(silent & set(ends)), delay_seconds=lambda *_: 0)
-    links = GrpcLinks(listen="", proxies={}, credential=node_of(US), federation=lambda: eu.caller, clock=CLOCK)
+    links = make_links(listen="", proxies={}, credential=node_of(US), federation=lambda: eu.caller, clock=CLOCK)
     try:
         yield links, replace(eu.regions[0], endpoints=(proxy.address(NodeId(1)), proxy.address(NodeId(2))))
     finally:
@@ -299,6 +300,6 @@ async def test_fallback_is_used_only_while_the_endpoint_is_silent(eu: Listening)
 
 
 async def test_node_of_an_earlier_release_answers_unidentified(eu: Listening) -> None:
-    us = GrpcLinks(listen="", proxies={}, credential=node_of(US), federation=lambda: eu.caller, clock=CLOCK)
+    us = make_links(listen="", proxies={}, credential=node_of(US), federation=lambda: eu.caller, clock=CLOCK)
     assert await us.identify_node(eu.regions[0], eu.address, PATIENCE_SECONDS) == UNIDENTIFIED
     assert await us.identify_node(eu.regions[2], eu.address, PATIENCE_SECONDS) is None
