@@ -1,10 +1,13 @@
 """A device's circuit breaker. After consecutive failures the device is avoided, until a trial request succeeds.
 
     CLOSED    -> OPEN        after 5 failures in a row
-    OPEN      -> HALF_OPEN   after 30 s, when one trial request is let through
+    OPEN      -> HALF_OPEN   after the open time, when one trial request is let through
     HALF_OPEN -> CLOSED      if the trial succeeds
     HALF_OPEN -> OPEN        if the trial fails
     HALF_OPEN -> OPEN        if the caller abandons the trial; the next request then becomes the trial
+
+The open time starts at 2 s, and doubles with each failed trial up to 30 s. A node that restarts before it counts as
+down thus gets requests and repairs again soon.
 
 An open breaker is advisory. Without an alternative the device is used anyway, and a success closes the breaker.
 Source: Nygard, "Release It!", 2007.
@@ -15,7 +18,8 @@ from enum import Enum
 from typing import assert_never
 
 FAILURES_MAX = 5
-OPEN_SECONDS = 30.0
+OPEN_SECONDS = 2.0
+OPEN_SECONDS_MAX = 30.0
 
 
 class BreakerState(Enum):
@@ -33,6 +37,8 @@ class Breaker:
     """The number of consecutive failures."""
     due: float = 0.0
     """When an open breaker allows its trial request."""
+    open_seconds: float = OPEN_SECONDS
+    """How long the breaker stays open the next time."""
 
     def allows(self, now: float) -> bool:
         match self.state:
@@ -50,7 +56,7 @@ class Breaker:
             self.state = BreakerState.HALF_OPEN
 
     def record_success(self) -> None:
-        self.state, self.failures = BreakerState.CLOSED, 0
+        self.state, self.failures, self.open_seconds = BreakerState.CLOSED, 0, OPEN_SECONDS
 
     def record_failure(self, now: float) -> bool:
         """Records a failure, and returns whether it opened the breaker."""
@@ -60,7 +66,8 @@ class Breaker:
         opened = self.state is not BreakerState.OPEN
         self.state = BreakerState.OPEN
         if opened:
-            self.due = now + OPEN_SECONDS
+            self.due = now + self.open_seconds
+            self.open_seconds = min(2 * self.open_seconds, OPEN_SECONDS_MAX)
         return opened
 
     def record_abandoned(self, now: float) -> None:

@@ -21,7 +21,7 @@ def trying() -> Breaker:
 
 
 def test_it_opens_when_failures_come_in_a_row() -> None:
-    assert (FAILURES_MAX, OPEN_SECONDS) == (5, 30.0)
+    assert (FAILURES_MAX, OPEN_SECONDS) == (5, 2.0)
     breaker = opened()
     assert breaker.state is BreakerState.OPEN
     assert not breaker.allows(NOW + OPEN_SECONDS - 0.001)
@@ -57,11 +57,18 @@ def test_it_closes_when_the_trying_request_succeeds() -> None:
     assert not breaker.record_failure(NOW)
 
 
-def test_it_opens_again_when_the_trying_request_fails() -> None:
-    breaker, later = trying(), NOW + OPEN_SECONDS
-    assert breaker.record_failure(later)
-    assert not breaker.allows(later + OPEN_SECONDS - 0.001)
-    assert breaker.allows(later + OPEN_SECONDS)
+def test_it_stays_open_longer_after_each_failed_trial_and_starts_over_after_a_success() -> None:
+    breaker, now = Breaker(), NOW
+    for _ in range(2):
+        for _ in range(FAILURES_MAX - 1):
+            breaker.record_failure(now)
+        for seconds in (2, 4, 8, 16, 30, 30):
+            assert breaker.record_failure(now)
+            now += seconds
+            assert not breaker.allows(now - 0.001)
+            assert breaker.allows(now)
+            breaker.record_start(now)
+        breaker.record_success()
 
 
 def test_the_next_request_tries_when_the_trying_one_was_given_up() -> None:
@@ -74,7 +81,7 @@ def test_the_next_request_tries_when_the_trying_one_was_given_up() -> None:
 
 def test_late_failures_do_not_prolong_it_when_it_is_open() -> None:
     breaker = opened()
-    assert not breaker.record_failure(NOW + 20)
+    assert not breaker.record_failure(NOW + 1)
     assert breaker.allows(NOW + OPEN_SECONDS)
 
 
