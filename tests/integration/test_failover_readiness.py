@@ -1,11 +1,9 @@
 """Readiness judges the standby's own protection, and automatic failover keeps its limit, on real daemons."""
 
-import time
 from pathlib import Path
 
 import pytest
 
-from dwd.regions.failover.region_prober import PROBE_SECONDS
 from tests.support.daemons.clients import content
 from tests.support.daemons.federation import federation
 from tests.support.daemons.harness import until
@@ -56,8 +54,7 @@ def test_idle_region_is_failed_over_at_the_lowest_lag_limit(tmp_path: Path) -> N
         world.s3["eu"].put_object(Bucket=world.bucket("shop"), Key="a", Body=b"a")
         world.arrives("us", "shop", "a", b"a")
         world.dwctl("eu", "wait", "lag<1s", "region/us=healthy").good()
-        time.sleep(4 * PROBE_SECONDS)  # the lag is unknown until eu has reported under the limit, and us has asked
-        world.dwctl("us", "failover", "readiness").good()
+        until("us is ready", lambda: world.dwctl("us", "failover", "readiness").good())
         world.cut("eu")
         until("us takes over", lambda: world.dwctl("us", "failover", "history").good().json["failovers"])
         assert "region.failover_held" not in world.dwctl("us", "events").good().out

@@ -410,7 +410,8 @@ class ReadinessMonitor:
             yield direction.report("lag", problem, "dwctl geo status # shows the cause", run_in=direction.source.name)
         backlog = backlog or Arrears()
         yield from obstacles.find_replication_obstacles(direction, backlog)
-        lag_ms = max(backlog.age_ms, matrix.scan_age_ms(direction.source))
+        scan_age_ms = matrix.scan_age_ms(direction.source)
+        lag_ms = max(backlog.age_ms, scan_age_ms) if scan_age_ms else None
         yield from obstacles.find_lag_limit_obstacles(direction, matrix.federation.charter, lag_ms, source_facts)
         yield from obstacles.find_auto_failover_issues(
             direction, matrix.federation.charter, target, self._clock.unix_ms()

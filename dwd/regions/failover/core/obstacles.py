@@ -70,13 +70,19 @@ def find_capacity_obstacles(
 
 
 def find_lag_limit_obstacles(
-    direction: Direction, config: FederationConfig, lag_ms: int, facts: RegionFacts | None
+    direction: Direction, config: FederationConfig, lag_ms: int | None, facts: RegionFacts | None
 ) -> Iterator[Finding]:
-    """Yields a finding if the present lag would prevent an automatic failover, or the source can exceed the limit."""
+    """Yields a finding if the present lag would prevent an automatic failover, or the source can exceed the limit.
+
+    `lag_ms` is None if the source has not reported a scan under the limit. That also prevents the failover.
+    """
     source, limit = direction.source.name, config.auto_failover_lag_seconds_max
     if not (config.auto_failover_seconds and limit):
         return
-    if (at_risk_ms := lag_ms + UNOBSERVED_MS) > limit * 1000:
+    if lag_ms is None:
+        problem = f"{source} may not be failed over automatically: it has not yet reported its lag under the limit"
+        yield direction.report(AUTOMATIC, problem, "dwctl region health # the first report takes a few seconds")
+    elif (at_risk_ms := lag_ms + UNOBSERVED_MS) > limit * 1000:
         problem = (
             f"{source} may not be failed over automatically: {direction.target.name} could lack the last "
             f"{format_duration(at_risk_ms / 1000)} of its writes, and the limit is {format_duration(limit)}"

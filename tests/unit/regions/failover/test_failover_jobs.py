@@ -298,6 +298,27 @@ async def test_idle_region_is_failed_over_at_the_lowest_lag_limit_unless_its_sca
     assert (is_held(), bool(charter(us).failovers)) == (is_scan_old, not is_scan_old)
 
 
+async def test_region_is_not_ready_under_a_lag_limit_until_it_has_reported_a_scan(three, monkeypatch):
+    us = three.sites[1]
+
+    async def is_lag_unknown() -> bool:
+        findings = (await us.parts.failover.readiness.check("eu", "us")).findings
+        return any(finding.is_warning and "has not yet reported its lag" in finding.problem for finding in findings)
+
+    async def is_lag_known() -> bool:
+        return not await is_lag_unknown()
+
+    assert await is_lag_known()
+    with monkeypatch.context() as patch:
+        patch.setattr(lag_watch.LagWatch, "oldest_scan_seconds", float("inf"))
+        await us.parts.failover.change_config(
+            partial(replace, auto_failover_seconds=600, auto_failover_lag_seconds_max=30)
+        )
+        await until(lambda: charter(us).auto_failover_lag_seconds_max)
+        assert await is_lag_unknown()
+    await three.eventually(is_lag_known)
+
+
 async def test_unchanged_shards_are_read_again_under_a_lag_limit(three: World) -> None:
     eu = three.sites[0]
     await eu.parts.failover.change_config(partial(replace, auto_failover_lag_seconds_max=30))
