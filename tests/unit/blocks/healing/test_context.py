@@ -171,6 +171,7 @@ async def test_repair_deletes_nothing_but_what_its_own_update_gave_up(tmp_path: 
         for _ in range(FAILURES_MAX):  # asked, it answers; for fragments it is left alone at this moment
             heal.reader.latencies.record_start(home)
             heal.reader.latencies.record_failure(home)
+        heal.reader.latencies._records[home].breaker.due = float("inf")
         cluster.topology.set_health(loan.device, DeviceHealth.DOWN, since_ms=cluster.clock.unix_ms())
         owned = OwnedBlock(stored=block, bucket="b", key="k")
         (account,) = await heal.repairer.repair(GroupId(1), [owned], deadline=cluster.soon)
