@@ -411,7 +411,8 @@ class ReadinessMonitor:
         backlog = backlog or Arrears()
         yield from obstacles.find_replication_obstacles(direction, backlog)
         scan_age_ms = matrix.scan_age_ms(direction.source)
-        lag_ms = max(backlog.age_ms, scan_age_ms) if scan_age_ms else None
+        is_reported = scan_age_ms and matrix.find_backlog(direction.source, direction.target) is not None
+        lag_ms = max(backlog.age_ms, scan_age_ms) if is_reported else None
         yield from obstacles.find_lag_limit_obstacles(direction, matrix.federation.charter, lag_ms, source_facts)
         yield from obstacles.find_auto_failover_issues(
             direction, matrix.federation.charter, target, self._clock.unix_ms()

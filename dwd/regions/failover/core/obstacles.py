@@ -74,13 +74,13 @@ def find_lag_limit_obstacles(
 ) -> Iterator[Finding]:
     """Yields a finding if the present lag would prevent an automatic failover, or the source can exceed the limit.
 
-    `lag_ms` is None if the source has not reported a scan under the limit. That also prevents the failover.
+    `lag_ms` is None if the source has not reported its backlog and the age of its scan. That also prevents a failover.
     """
     source, limit = direction.source.name, config.auto_failover_lag_seconds_max
     if not (config.auto_failover_seconds and limit):
         return
     if lag_ms is None:
-        problem = f"{source} may not be failed over automatically: it has not yet reported its lag under the limit"
+        problem = f"{source} may not be failed over automatically: it has not reported its lag under the limit"
         yield direction.report(AUTOMATIC, problem, "dwctl region health # the first report takes a few seconds")
     elif (at_risk_ms := lag_ms + UNOBSERVED_MS) > limit * 1000:
         problem = (

@@ -298,23 +298,31 @@ async def test_idle_region_is_failed_over_at_the_lowest_lag_limit_unless_its_sca
     assert (is_held(), bool(charter(us).failovers)) == (is_scan_old, not is_scan_old)
 
 
-async def test_region_is_not_ready_under_a_lag_limit_until_it_has_reported_a_scan(three, monkeypatch):
-    us = three.sites[1]
+@pytest.mark.parametrize("age", ["oldest_scan_seconds", "age_seconds"])
+async def test_region_is_not_ready_under_a_lag_limit_until_it_has_reported_its_lag(three, monkeypatch, age):
+    eu, us, _ = three.sites
 
     async def is_lag_unknown() -> bool:
         findings = (await us.parts.failover.readiness.check("eu", "us")).findings
-        return any(finding.is_warning and "has not yet reported its lag" in finding.problem for finding in findings)
+        return any(finding.is_warning and "has not reported its lag" in finding.problem for finding in findings)
 
     async def is_lag_known() -> bool:
         return not await is_lag_unknown()
 
     assert await is_lag_known()
     with monkeypatch.context() as patch:
-        patch.setattr(lag_watch.LagWatch, "oldest_scan_seconds", float("inf"))
+        patch.setattr(lag_watch.LagWatch, age, float("inf"))
         await us.parts.failover.change_config(
             partial(replace, auto_failover_seconds=600, auto_failover_lag_seconds_max=30)
         )
         await until(lambda: charter(us).auto_failover_lag_seconds_max)
+
+        async def has_report_under_the_limit() -> bool:
+            matrix = await us.parts.failover.read_health_matrix()
+            is_uncounted = matrix.find_backlog(eu.region, us.region) is None
+            return age == "oldest_scan_seconds" or bool(is_uncounted and matrix.scan_age_ms(eu.region))
+
+        await three.eventually(has_report_under_the_limit)
         assert await is_lag_unknown()
     await three.eventually(is_lag_known)
 
